@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
 
 // These are the thresholds for a healthy cluster member.
 const (
@@ -115,6 +119,29 @@ type ClusterMember struct {
 	// Wrappers is the number of connections to the member from wrappers, the programs that run commands on machines. It
 	// is null if the member did not report it.
 	Wrappers *int `json:"wrappers"`
+	// MissingSegments counts the files of output and events that the member has yet to fetch.
+	MissingSegments int `json:"missing_segments,omitempty"`
+}
+
+// IsLagging reports whether the member is more than [HealthyLag] entries behind the leader.
+func (m *ClusterMember) IsLagging() bool { return m.Lag != nil && *m.Lag > HealthyLag }
+
+// Obstacle says why the member isn't healthy, or returns "".
+func (m *ClusterMember) Obstacle() string {
+	switch {
+	case m.State == "unreachable":
+		return cmp.Or(m.Problem, "does not answer")
+	case m.Diverged:
+		return "state differs from that of the others"
+	case !m.Voter:
+		return "is catching up and does not vote yet"
+	case m.IsLagging():
+		return fmt.Sprintf("is catching up (%d entries behind)", *m.Lag)
+	case m.MissingSegments > 0:
+		return cmp.Or(m.Stuck, "is still copying output from the others")
+	default:
+		return m.Stuck
+	}
 }
 
 // ClusterBegun is the response to creating a new cluster.

@@ -50,6 +50,9 @@ func Serve(ctx context.Context, opts Options) error {
 	for {
 		notifier.setNode(nil)
 		a, err := New(opts)
+		if errors.Is(err, ErrRestart) {
+			continue
+		}
 		if err != nil {
 			return err
 		}

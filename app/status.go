@@ -136,6 +136,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	// Disk and stored output.
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
 	report.PausedJobLogs = a.diskGuard.PausedJobLogs()
+	report.OldKeyRuns = a.launchKeys.DescribeRunsWithOldKeys()
 	report.JobLogProblem = a.jobLogs.Problem()
 	var scrubErr error
 	report.Scrubbing, scrubErr = a.scrubber.Status()

@@ -41,8 +41,8 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 		return fmt.Errorf("%w: application of node %q", errMalformedFrame, id)
 	}
 
-	// Report a sender that belongs to a second cluster with the same key.
-	fromOtherCluster := req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID
+	// Report a sender that may belong to a second cluster with the same key.
+	fromOtherCluster := req.ClusterID != "" && (req.ClusterID != n.cfg.ClusterID || n.wasRecoveredWithout(req))
 	if reportOtherCluster := n.cfg.Met; fromOtherCluster && reportOtherCluster != nil {
 		reportOtherCluster(req)
 	}
@@ -70,6 +70,13 @@ func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinR
 	// A node from outside this cluster learns only this node's identity.
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
 		return resp
+	}
+
+	resp.Leader = n.leaderInContact()
+	resp.HadLeader = n.hadLeaderLately()
+	resp.Recovered = n.wasRecoveredWithout(req)
+	for _, m := range n.Members() {
+		resp.Members = append(resp.Members, m.ID)
 	}
 
 	// The sender is outdated if its log is now shorter than it is known to have been.
@@ -219,7 +226,10 @@ func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 
 	// A node that has a log but is not a member must have been removed.
 	if req.LastIndex > 0 {
-		return JoinResponse{Outcome: Removed, Reason: "to let it join again as a new node, empty its data directory"}
+		return JoinResponse{
+			Outcome: Removed, Recovered: n.wasRecoveredWithout(req),
+			Reason: "to let it join again as a new node, empty its data directory",
+		}
 	}
 	return JoinResponse{Outcome: noConflict}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"syscall"
 	"time"
 
@@ -45,8 +46,12 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	// Turn both into errors.
 	oldPanicOnFault := debug.SetPanicOnFault(true)
 	defer debug.SetPanicOnFault(oldPanicOnFault)
+	var file *os.File
 	defer func() {
 		if p := recover(); p != nil {
+			if file != nil { // bbolt's mapping would keep the lock even after Close
+				_ = syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
+			}
 			store, err = nil, fmt.Errorf("%w: %s is damaged: %v", ErrStore, path, p)
 		}
 	}()
@@ -56,6 +61,10 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 
 	store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 		Timeout: fileLockTimeout,
+		OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+			file, err = os.OpenFile(name, flag, mode)
+			return file, err
+		},
 		// Don't write the free list. A commit then takes two syncs and writes less, and bbolt rebuilds the list by
 		// scanning the file at startup.
 		NoFreelistSync: true,
@@ -69,7 +78,9 @@ var errInUse = errors.New("is in use by another process")
 // isAccessFailure reports whether err says that a file can't be read now, and so nothing about what it contains.
 func isAccessFailure(err error) bool {
 	errno, ok := errors.AsType[syscall.Errno](err)
-	return (ok && errno != syscall.ENOENT) || errors.Is(err, errInUse) || errors.Is(err, berrors.ErrVersionMismatch)
+	// Disks and file systems report a bad sector or checksum with the last three.
+	isLoss := slices.Contains([]syscall.Errno{syscall.ENOENT, syscall.EIO, syscall.EBADMSG, syscall.EUCLEAN}, errno)
+	return (ok && !isLoss) || errors.Is(err, errInUse) || errors.Is(err, berrors.ErrVersionMismatch)
 }
 
 // IsDamage reports whether [Open] has failed with err because the node has lost entries, votes or a snapshot.

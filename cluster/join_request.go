@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,6 +26,7 @@ type JoinRequest struct {
 	Addr      string // host:port at which other nodes reach the sender
 	ClusterID string // cluster that owns the sender's data directory; empty if none yet
 	LastIndex uint64 // last index of the sender's log
+	LastTerm  uint64 `json:",omitempty"` // the term of that entry
 	Program   []byte // the sender's Config.Program
 	// Returns marks the request as a query. The receiver identifies itself and checks whether the sender's log has lost
 	// entries (see [Node.Outdated]), but does not admit the sender.
@@ -84,10 +86,16 @@ type JoinResponse struct {
 	// Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
 	Last, LastTerm, Commit uint64 `json:",omitempty"`
 
-	// Members lists the IDs of all members. The leader sets it when it admits a node.
+	// Members lists the IDs of all members. It is set when the leader admits a node, and in the answer to a query.
 	Members []string `json:",omitempty"`
 	// Term and Index are the leader's current term and last log index at the time when it listed Members.
 	Term, Index uint64 `json:",omitempty"`
+	// Leader is the ID of the leader with which the responder to a query is in contact, if any.
+	Leader string `json:",omitempty"`
+	// HadLeader is set if the responder to a query has had a leader within maxRestartTime.
+	HadLeader bool `json:",omitempty"`
+	// Recovered is set if the responder's cluster was recovered without the sender (see [Recover]).
+	Recovered bool `json:",omitempty"`
 }
 
 // approvesAddress reports whether r, the response to an address check, approves the sender's address.
@@ -111,6 +119,10 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, erro
 	if err == nil {
 		n.saveMemberListFromLeader(resp)
 	}
+	if resp.Recovered && n.hadLeaderLately() {
+		resp.Outcome = Refused // not for good, while this node's own majority may return
+		resp.Reason = "it was recovered without this node"
+	}
 	return resp, err
 }
 
@@ -120,26 +132,72 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 	return n.sendJoinRequest(ctx, anyNodeID, addr, query)
 }
 
-// Outdated asks the other members whether this node's data directory is an old copy. A node with an old copy must not
-// vote, because it has lost log entries that it once acknowledged. Call Outdated before Run.
-//
-// If a member says yes before ctx ends, Outdated returns a non-empty reason. If that member also knows of another
-// process with this node's ID, originalAddr is that process's address.
+// Outdated returns the reason and address from [Node.CheckReturn] if the outcome is Outdated, and otherwise "".
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
+	if resp := n.CheckReturn(ctx); resp.Outcome == Outdated {
+		return resp.Reason, resp.At
+	}
+	return "", ""
+}
+
+// CheckReturn asks the other members whether this node must stay out. Call it before Run. It returns an objection that
+// arrives before ctx ends, or else the zero value:
+//
+//   - The outcome Outdated means that the data directory is an old copy, which has lost acknowledged entries.
+//   - Recovered means that a member was recovered without this node. A node of a running majority ignores that,
+//     because the recovery may have been the mistake.
+func (n *Node) CheckReturn(ctx context.Context) JoinResponse {
 	// A node at a new address gets the same check when it asks the voters to confirm that address.
 	if !n.isOwnAddressConfirmed() {
-		return "", ""
+		return JoinResponse{}
 	}
 
+	var recovered atomic.Pointer[JoinResponse]
+	var running atomic.Int32
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
-	// A member that does not respond is no reason to keep this node from starting.
-	askIfOutdated := func(ctx context.Context, m Member) (resp JoinResponse, isOutdated bool) {
-		query := JoinRequest{Returns: true}
-		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, query)
-		return resp, err == nil && resp.Outcome == Outdated
+	ask := func(ctx context.Context, m Member) (resp JoinResponse, isOutdated bool) {
+		resp, _ = n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true}) // silence is no objection
+		if resp.Recovered {
+			recovered.Store(&resp)
+		} else if resp.HadLeader && m.Voter {
+			running.Add(1)
+		}
+		return resp, resp.Outcome == Outdated
 	}
-	resp, _ := firstSuccessfulResponse(ctx, others, askIfOutdated) // zero if no member says yes
-	return resp.Reason, resp.At
+	resp, isOutdated := firstSuccessfulResponse(ctx, others, ask)
+	completesMajority := 2*(int(running.Load())+1) > len(n.otherVoters())+1
+	if !isOutdated && recovered.Load() != nil && !completesMajority {
+		return *recovered.Load()
+	}
+	return resp
+}
+
+// IsFork reports whether the answer to [Node.Who] comes from a part of this cluster that has a leader of its own.
+func (n *Node) IsFork(resp JoinResponse) bool {
+	leader := n.leaderInContact()
+	hasTwoLeaders := resp.ClusterID == n.cfg.ClusterID && leader != "" && resp.Leader != "" && resp.Leader != leader
+	return hasTwoLeaders && (n.addrInRaftConfig(resp.Leader) == "" || !slices.Contains(resp.Members, leader))
+}
+
+// maxRestartTime is how long a majority still counts as running while one of its nodes restarts.
+const maxRestartTime = 5 * time.Minute
+
+func (n *Node) hadLeaderLately() bool {
+	age, known := n.LeaderContact()
+	return known && age < maxRestartTime
+}
+
+func (n *Node) leaderInContact() string {
+	if age, known := n.LeaderContact(); !known || age > n.identifyNodeTimeout() {
+		return ""
+	}
+	return n.LeaderID()
+}
+
+// wasRecoveredWithout reports whether the sender is no member, and its log ends before a recovery in this node's log.
+func (n *Node) wasRecoveredWithout(req JoinRequest) bool {
+	return req.LastTerm > 0 && n.lastLogTerm() > req.LastTerm+recoveryTermIncrement/2 &&
+		n.addrInRaftConfig(req.ID) == ""
 }
 
 // sendJoinRequest fills in this node's details and sends req to the node at addr. If wantID is not empty, only the node
@@ -162,6 +220,7 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	req.ClusterID = n.cfg.ClusterID
 	req.Instance = n.addrState.instance
 	req.LastIndex = n.raft.LastIndex()
+	req.LastTerm = n.lastLogTerm()
 	req.Program = n.cfg.Program
 	payload, err := json.Marshal(req)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -101,6 +102,9 @@ func (n *Node) openStores(raftLog hclog.Logger) (*gaplessSnapshotStore, error) {
 		stable = n.cfg.Memory.store
 		snapshots.SnapshotStore = &n.cfg.Memory.snapshots
 	} else {
+		if _, err := os.Stat(filepath.Join(n.cfg.Dir, contradictedFileName)); err == nil {
+			return nil, errContradicted
+		}
 		bolt, err := openBoltStore(n.cfg.Dir)
 		if err != nil {
 			return nil, err

@@ -83,6 +83,9 @@ func RecoverBefore(dir, id string, index uint64) (Lost, error) {
 	if err == nil && info.Damage != nil {
 		err = stores.replaceDamagedLog(dir)
 	}
+	if err == nil {
+		err = os.RemoveAll(filepath.Join(dir, contradictedFileName))
+	}
 	return info, errors.Join(err, stores.close())
 }
 

@@ -3,11 +3,15 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // If most nodes return to older copies of their data, they can elect a leader and commit entries that contradict those
@@ -48,7 +52,7 @@ func (n *Node) screenRequests(ctx context.Context) error {
 		}
 		if err := n.checkLeaderLog(rpc.Command, committed); err != nil {
 			rpc.Respond(nil, err)
-			return err
+			return errors.Join(err, n.recordContradiction())
 		}
 		limitCommitIndex(rpc.Command)
 		select {
@@ -61,6 +65,10 @@ func (n *Node) screenRequests(ctx context.Context) error {
 
 func (n *Node) checkLeaderLog(request any, committed logPosition) error {
 	req, ok := request.(*raft.AppendEntriesRequest)
+	if s, isSnapshot := request.(*raft.InstallSnapshotRequest); isSnapshot {
+		req = &raft.AppendEntriesRequest{Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm}
+		ok = true
+	}
 	if !ok || req.Term < n.raft.CurrentTerm() { // a deposed leader may well lack committed entries
 		return nil
 	}
@@ -70,9 +78,22 @@ func (n *Node) checkLeaderLog(request any, committed logPosition) error {
 	if !contradicts(previousEntry(req)) && !slices.ContainsFunc(req.Entries, contradicts) {
 		return nil
 	}
-	return fmt.Errorf("%w: the leader's log contradicts this node's, so some nodes were rolled back: stop all nodes, "+
-		"run saltpeter recover on one that was NOT rolled back, and add the others with empty data directories",
-		ErrStore)
+	return fmt.Errorf("%w: %w", ErrStore, errContradicted)
+}
+
+var errContradicted = errors.New("the leader's log contradicts this node's, so some nodes were rolled back: " +
+	"stop all nodes, run saltpeter recover on one that was NOT rolled back, " +
+	"and add the others with empty data directories")
+
+// contradictedFileName names an empty file that keeps the node out until a recovery. Once the leader has compacted its
+// log, its snapshot would otherwise replace what may be the only intact state.
+const contradictedFileName = raftLogFileName + ".contradicted"
+
+func (n *Node) recordContradiction() error {
+	if n.cfg.Memory != nil {
+		return nil
+	}
+	return fileutil.WriteAtomic(filepath.Join(n.cfg.Dir, contradictedFileName), nil)
 }
 
 // hasOtherEntryInSameTerm reports whether this node has a different entry with the same index and term. Raft would take

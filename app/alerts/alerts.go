@@ -244,23 +244,22 @@ func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
 func (w *Watcher) detectProblems(ctx context.Context) []saltpeter.Alert {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
-	facts := health.Facts{Status: &status, Hosts: hosts, SaltProblem: w.Salt()}
-	if len(view.Settings().Channels) > 1 { // the alert about a single channel has nowhere to go
-		facts.FailingChannels = health.FailingChannels(view.Readers(), w.Wall())
-	}
-	if w.Masters != nil {
-		facts.Masters = w.Masters(ctx)
-	}
-	if w.Retention != nil {
-		facts.Retention = w.Retention()
+	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
+	alerts := health.AlertsOf(sources.Gather(ctx, &status, hosts, view, w.Wall()).Check().Checks)
+	for i := range alerts {
+		if !view.RulesActive(fsm.CodeRules8) {
+			alerts[i].Sources = nil
+		}
 	}
 
 	// An older leader couldn't word the kinds that are newer than its rules.
-	return slices.DeleteFunc(health.AlertsOf(facts.Check().Checks), func(a saltpeter.Alert) bool {
+	return slices.DeleteFunc(alerts, func(a saltpeter.Alert) bool {
 		switch a.Kind {
 		case saltpeter.AlertLeader, saltpeter.AlertOverload:
 			return true // each node reports the former, and detectOverload decides on the latter
-		case saltpeter.AlertNode, saltpeter.AlertChannel:
+		case saltpeter.AlertChannel: // the alert about a single channel has nowhere to go
+			return len(view.Settings().Channels) < 2 || !view.RulesActive(fsm.CodeRules6)
+		case saltpeter.AlertNode:
 			return !view.RulesActive(fsm.CodeRules6)
 		case saltpeter.AlertDisk, saltpeter.AlertHealth:
 			return !view.RulesActive(fsm.CodeRules7)

@@ -38,6 +38,10 @@ func AlertsOf(checks []api.Check) (alerts []saltpeter.Alert) {
 		k := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool {
 			return a.Kind == alert.Kind && a.Name == alert.Name
 		})
+		alert.Sources = []string{"check=" + checks[i].Check, "node=" + checks[i].Node}
+		if k >= 0 {
+			alerts[k].Sources = append(alerts[k].Sources, alert.Sources...)
+		}
 		introduction, isList := listIntroductions[alert.Kind]
 		switch {
 		case k < 0:
@@ -72,9 +76,10 @@ func IsConcealed(open saltpeter.Alert, detected []saltpeter.Alert) bool {
 	if !slices.Contains(kindsThatNodesReport, open.Kind) {
 		return false
 	}
-	words := strings.FieldsFunc(open.Name+" "+open.Text, func(r rune) bool { return strings.ContainsRune(" ;:", r) })
+	// An alert from before fsm.Rules8 may have any source.
+	hasSource := func(label string) bool { return len(open.Sources) == 0 || slices.Contains(open.Sources, label) }
 	return slices.ContainsFunc(detected, func(worse saltpeter.Alert) bool {
-		return (worse.Kind == saltpeter.AlertNode && slices.Contains(words, worse.Name)) ||
-			(worse.Kind == saltpeter.AlertSalt && strings.HasPrefix(open.Name, "Salt "))
+		return (worse.Kind == saltpeter.AlertNode && hasSource("node="+worse.Name)) ||
+			(worse.Kind == saltpeter.AlertSalt && hasSource("check=salt"))
 	})
 }

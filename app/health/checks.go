@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -22,8 +24,6 @@ const (
 	MinFreeDiskPercent = 3
 	// warnFreeDiskPercent is the free disk space, in percent, below which the health check warns.
 	warnFreeDiskPercent = 10
-	// warnLagEntries is how many log entries a member may be behind the leader before the health check warns.
-	warnLagEntries = 1000
 )
 
 // Findings.Add takes a level, the name of a check, a node, a hint on how to fix the problem, and the finding's text.
@@ -45,6 +45,34 @@ type Facts struct {
 	SaltProblem     string
 	FailingChannels []saltpeter.Alert
 	Retention       []saltpeter.Alert
+}
+
+// Sources supplies the facts that don't come from the members' reports. Each function may be nil.
+type Sources struct {
+	Masters     func(context.Context) []api.SaltMaster
+	SaltProblem func() string
+	Retention   func() []saltpeter.Alert
+}
+
+// Gather returns the facts for the status, the health and the alerts.
+func (s Sources) Gather(
+	ctx context.Context, status *api.Cluster, hosts map[string]HostReport, view *fsm.View, now time.Time,
+) *Facts {
+	facts := &Facts{Status: status, Hosts: hosts}
+	if s.Masters != nil {
+		facts.Masters = s.Masters(ctx)
+	}
+	if s.Retention != nil {
+		facts.Retention = s.Retention()
+	}
+	if isIdle := status.Forming != "" && len(status.Members) == 0; isIdle {
+		return facts
+	}
+	if s.SaltProblem != nil {
+		facts.SaltProblem = s.SaltProblem()
+	}
+	facts.FailingChannels = FailingChannels(view.Readers(), now)
+	return facts
 }
 
 // Check makes all of the cluster's checks. Health, the status, the pages and the alerts all use its findings.
@@ -118,17 +146,30 @@ func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]st
 	if reason := status.Forming; reason != "" {
 		f.Add(api.LevelFail, "member", noNode, noHint, "this node is not a working member: %s", reason)
 	}
-	for _, fault := range status.Faults {
-		f.Add(api.LevelFail, "cluster", noNode, noHint, "%s", fault)
+	ofDuplicates := DescribeDuplicates(status.ID, duplicates)
+	faults := slices.Concat(status.Faults, ofDuplicates)
+	slices.Sort(faults)
+	for _, fault := range slices.Compact(faults) {
+		hint := noHint
+		if slices.Contains(ofDuplicates, fault) {
+			hint = "stop the nodes of the cluster that you don't want, empty their data directories, " +
+				"and start them with --join"
+		}
+		f.Add(api.LevelFail, "cluster", noNode, hint, "%s", fault)
 		f.raise(saltpeter.AlertHealth, membershipAlertName, "The cluster is unhealthy: "+fault)
 	}
+}
+
+// DescribeDuplicates returns a fault for each node of a second cluster. duplicates maps addresses to cluster IDs.
+func DescribeDuplicates(ownID string, duplicates map[string]string) (faults []string) {
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
-		f.Add(api.LevelFail, "cluster", noNode,
-			"stop the nodes of the cluster that you don't want, empty their data directories, "+
-				"and start them with --join",
-			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
-			addr, duplicates[addr])
+		other := "cluster " + duplicates[addr] + ", with the same key"
+		if duplicates[addr] == ownID {
+			other = "a copy of this cluster with its own leader, as after saltpeter recover"
+		}
+		faults = append(faults, "the node at "+addr+" belongs to "+other+": both clusters start the jobs")
 	}
+	return faults
 }
 
 // checkAllMembers adds the problems of each member. A member without problems gets one finding that says so.
@@ -152,7 +193,8 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 		m := &status.Members[i]
 		findingsBefore := len(*f)
 
-		f.checkMember(m, leader)
+		// Removing a member requires a majority. And if there is a second cluster, it may be the one to keep.
+		f.checkMember(m, leader, leader != nil && len(status.Faults) == 0)
 		report, hasReport := reports[m.ID]
 		if hasReport {
 			f.checkHostReport(m.Name, &report)
@@ -213,7 +255,7 @@ func describeMissingReserve(status *api.Cluster) string {
 
 // checkMember checks that a member responds, votes, keeps up with the log, and matches the leader's clock and version.
 // The leader argument is nil if no leader is known.
-func (f *Findings) checkMember(m, leader *api.ClusterMember) {
+func (f *Findings) checkMember(m, leader *api.ClusterMember, mayRemove bool) {
 	// Problem is set if the member has a different cluster key.
 	if m.Problem != "" {
 		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it",
@@ -223,8 +265,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	}
 	if m.State == "unreachable" {
 		hint := "is it running, and can this node reach it?"
-		// Removing a member requires a majority.
-		if leader != nil {
+		if mayRemove {
 			hint += " if it is gone for good: " + plain.SpctlCommand("cluster remove", m.Name)
 		}
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
@@ -236,7 +277,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	if !m.Voter {
 		f.Add(api.LevelWarn, "member", m.Name, "it gets its vote once it has caught up", "does not vote yet")
 	}
-	if m.Lag != nil && *m.Lag > warnLagEntries {
+	if m.IsLagging() {
 		f.Add(api.LevelWarn, "lag", m.Name, "its disk or network may be slow", "%d entries behind the leader", *m.Lag)
 	}
 	if m.ClockMillis != nil {
@@ -324,6 +365,10 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself",
 				"%d %% of its disk is free", freePercent)
 		}
+	}
+	if report.OldKeyRuns != "" {
+		f.Add(api.LevelWarn, "key", node, "keep the old key until they end, or kill them",
+			"these runs need an old key: %s", report.OldKeyRuns)
 	}
 	f.checkJobLogs(node, report.PausedJobLogs, report.JobLogProblem)
 	for _, fault := range report.Faults {

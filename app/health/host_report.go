@@ -68,6 +68,8 @@ type HostReport struct {
 	Scrubbing bool `cbor:"29,keyasint,omitempty"`
 	// JobLogProblem says why the node can't write its job logs.
 	JobLogProblem string `cbor:"30,keyasint,omitempty"`
+	// OldKeyRuns names the runs that need one of the node's keys other than its first.
+	OldKeyRuns string `cbor:"31,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.

@@ -110,30 +110,44 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	}
 }
 
-// checkKeyringHasNeededKeys returns an error if the keyring lacks a key that any run still needs.
+// checkKeyringHasNeededKeys returns an error if the keyring lacks a key that an unfinished run needs. A run that has
+// ended never stops a node, even if a lost machine may still report.
 func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 	for keyID, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
-		if k.Keyring.HasKey(keyID) { // HasKey also returns true for the empty ID
+		runs = slices.DeleteFunc(runs, func(r *saltpeter.Run) bool { return r.State.Final() })
+		if len(runs) == 0 || k.Keyring.HasKey(keyID) { // HasKey also returns true for the empty ID
 			continue
 		}
-
-		var runIDs []string
-		for _, r := range runs {
-			runIDs = append(runIDs, r.ID)
-		}
-		slices.Sort(runIDs)
 		return saltpeter.Errorf(saltpeter.CodeConfig,
-			"%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may "+
-				"come back (%d): %s",
-			k.Path, keyID, len(runIDs), formatRunIDs(runIDs)).
-			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), " +
+			"%s does not list the key %s, which is needed by runs that are unfinished (%d): %s",
+			k.Path, keyID, len(runs), formatRunIDs(runs)).
+			WithHint("put that key's line back below the first until they finish, " +
 				"or kill them on another node: spctl kill RUN")
 	}
 	return nil
 }
 
+// DescribeRunsWithOldKeys names the runs that need one of this node's keys other than its first, or returns "".
+func (k *LaunchKeys) DescribeRunsWithOldKeys() string {
+	if isRotating := len(k.Keyring.GossipKeys()) > 1; !isRotating {
+		return ""
+	}
+	var needOldKey []*saltpeter.Run
+	for keyID, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
+		if keyID != "" && keyID != k.Keyring.NewestID() && k.Keyring.HasKey(keyID) {
+			needOldKey = append(needOldKey, runs...)
+		}
+	}
+	return formatRunIDs(needOldKey)
+}
+
 // formatRunIDs joins run IDs for an error message, and shortens the list if it is long.
-func formatRunIDs(ids []string) string {
+func formatRunIDs(runs []*saltpeter.Run) string {
+	var ids []string
+	for _, r := range runs {
+		ids = append(ids, r.ID)
+	}
+	slices.Sort(ids)
 	if len(ids) > maxRunsInError {
 		return strings.Join(ids[:maxRunsInError], ", ") + ", …"
 	}

@@ -1,13 +1,14 @@
 package member
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 )
@@ -16,6 +17,9 @@ import (
 // clusters then start the same jobs. Such a duplicate cluster uses the same cluster key, but has a different ID. A node
 // notices it when it probes the addresses from its --join flag, or when the other cluster sends it a request. It then
 // reports a fault to the user.
+//
+// A recovery can also fork a cluster, if the lost nodes return. Both parts then have the same ID, and each has a
+// leader.
 
 const (
 	// duplicateClusterScanInterval is how often a node looks for other clusters that use the same cluster key.
@@ -37,14 +41,29 @@ type duplicateClusterNodes struct {
 type duplicateClusterSighting struct {
 	clusterID string
 	lastSeen  time.Time
+	// isFork is set once two scans in a row have found a second leader. forkSince is the time of the first.
+	isFork    bool
+	forkSince time.Time
 }
 
-func (s *duplicateClusterNodes) add(addr, clusterID string) {
+func (s *duplicateClusterNodes) add(addr, clusterID string, hasSecondLeader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.seen) < maxDuplicateClusterNodes {
-		s.seen[addr] = duplicateClusterSighting{clusterID, time.Now()}
+	if sighting, isKnown := s.seen[addr]; isKnown || len(s.seen) < maxDuplicateClusterNodes {
+		sighting.clusterID = clusterID
+		sighting.lastSeen = time.Now()
+		if hasSecondLeader {
+			sighting.forkSince = cmp.Or(sighting.forkSince, time.Now())
+			sighting.isFork = time.Since(sighting.forkSince) >= duplicateClusterScanInterval/2
+		}
+		s.seen[addr] = sighting
 	}
+}
+
+func (s *duplicateClusterNodes) addresses() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.seen))
 }
 
 // remove forgets the node at addr. Call it when that node no longer belongs to a duplicate cluster.
@@ -66,7 +85,9 @@ func (m *Membership) DuplicateClusters() map[string]string {
 
 	out := map[string]string{}
 	for addr, node := range m.duplicates.seen {
-		out[addr] = node.clusterID
+		if node.clusterID != m.ClusterID || node.isFork {
+			out[addr] = node.clusterID
+		}
 	}
 	return out
 }
@@ -77,14 +98,7 @@ func (m *Membership) DuplicateClusters() map[string]string {
 //
 // [Membership.Problem] reports all other problems with the membership.
 func (m *Membership) Faults() []string {
-	faults := m.unconfirmedAddressFaults()
-	duplicates := m.DuplicateClusters()
-	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
-		faults = append(faults,
-			fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
-				addr, duplicates[addr]))
-	}
-	return faults
+	return append(m.unconfirmedAddressFaults(), health.DescribeDuplicates(m.ClusterID, m.DuplicateClusters())...)
 }
 
 // unconfirmedAddressFaults returns a fault message while this node is waiting for the other members to confirm its
@@ -102,12 +116,13 @@ func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 	// while it is configured to join.
 	senderIsStandalone := req.Addr == req.ID
 	if m.Standing == Clustered && !senderIsStandalone {
-		m.duplicates.add(req.Addr, req.ClusterID)
+		m.duplicates.add(req.Addr, req.ClusterID, false)
 	}
 }
 
-// scanForDuplicateClusters looks for other clusters that use this cluster's key, and records what it finds.
-func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
+// scanForDuplicateClusters looks for other clusters that use this cluster's key, and records what it finds. It also
+// asks the members whose IDs are in unreached.
+func (m *Membership) scanForDuplicateClusters(ctx context.Context, unreached []string) {
 	members := m.node.Members()
 	belongsToMember := func(addr string) bool {
 		return slices.ContainsFunc(members, func(member cluster.Member) bool { return member.Addr == addr })
@@ -115,7 +130,12 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 
 	// Probe the join addresses that belong to no member. Also probe the known duplicates, which may have been fixed.
 	addrs := slices.DeleteFunc(m.addressesToJoin(ctx), belongsToMember)
-	addrs = slices.AppendSeq(addrs, maps.Keys(m.DuplicateClusters()))
+	addrs = append(addrs, m.duplicates.addresses()...)
+	for _, member := range members {
+		if slices.Contains(unreached, member.ID) {
+			addrs = append(addrs, member.Addr)
+		}
+	}
 	slices.Sort(addrs)
 	addrs = slices.Compact(addrs)
 
@@ -124,8 +144,8 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 			continue
 		}
 		inActiveCluster := resp.ClusterID != "" && !resp.Idle // an idle node runs alone and makes no decisions
-		if inActiveCluster && resp.ClusterID != m.ClusterID {
-			m.duplicates.add(addr, resp.ClusterID)
+		if isFork := m.node.IsFork(resp.JoinResponse); isFork || (inActiveCluster && resp.ClusterID != m.ClusterID) {
+			m.duplicates.add(addr, resp.ClusterID, isFork)
 		} else {
 			m.duplicates.remove(addr)
 		}

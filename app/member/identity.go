@@ -30,6 +30,8 @@ type nodeIdentity struct {
 	Log bool `json:"log,omitempty"`
 	// Removed is the reason why the node was removed from its cluster, if it was.
 	Removed string `json:"removed,omitempty"`
+	// LeftBehind is true if the reason is another node's recovery. This node may be needed if that one dies too.
+	LeftBehind bool `json:"left_behind,omitempty"`
 
 	// Recovered is true if a manual recovery has made this node the only member. When the node becomes the leader, it
 	// starts a new epoch (generation) of the replicated state.

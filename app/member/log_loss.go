@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -36,15 +37,18 @@ func (m *Membership) checkAndRecordRaftLogExists() error {
 	return nil
 }
 
-// checkLogNotOutdated returns an error if the other members report that this node runs on an old copy of its data
-// directory.
-func (m *Membership) checkLogNotOutdated() error {
+// checkMayReturn returns an error if the other members report that this node runs on an old copy of its data
+// directory, or that one of them was recovered without it.
+func (m *Membership) checkMayReturn() error {
 	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
 	defer cancel()
 
 	// originalAddr is set if the node that the directory was copied from is still running.
-	reason, originalAddr := m.node.Outdated(ctx)
+	objection := m.node.CheckReturn(ctx)
+	reason, originalAddr := objection.Reason, objection.At
 	switch {
+	case objection.Recovered:
+		return cmp.Or(m.recordRemoval(objection), ErrRestart)
 	case originalAddr != "":
 		return saltpeter.Errorf(saltpeter.CodeConflict,
 			"%s is an older copy of the data directory of the node that runs at %s: %s",

@@ -28,6 +28,11 @@ type Cluster interface {
 	// if a member says so. If another process is using this node's ID, the second result may hold that process's
 	// address.
 	Outdated(ctx context.Context) (reason, original string)
+	// CheckReturn returns a member's objection to this node's start, or the zero value.
+	CheckReturn(ctx context.Context) cluster.JoinResponse
+	// IsFork reports whether an answer to Who comes from a part of this cluster with its own leader.
+	IsFork(resp cluster.JoinResponse) bool
+	LinkStats() cluster.LinkStats
 	RequestJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
 	// Who returns the identity and cluster of the node at addr.
 	Who(ctx context.Context, addr string) (cluster.JoinResponse, error)
@@ -91,13 +96,14 @@ func Open(opts Options) (*Membership, error) {
 }
 
 // Attach gives the Membership its Raft node. Call it after opening that node. Attach returns an error if the node has
-// lost its Raft log, or is running on an outdated copy of its data directory.
+// lost its Raft log, or is running on an outdated copy of its data directory. It returns [ErrRestart] if the
+// cluster was recovered without this node.
 func (m *Membership) Attach(node Cluster) error {
 	m.node = node
 	if err := m.checkAndRecordRaftLogExists(); err != nil {
 		return err
 	}
-	return m.checkLogNotOutdated()
+	return m.checkMayReturn()
 }
 
 // Run maintains this node's membership until ctx ends. It returns [ErrRestart] if the node's [State] has changed.

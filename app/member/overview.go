@@ -68,7 +68,7 @@ func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 // Health checks the cluster and all its members.
 func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 	if o.Membership.Standing == Clustered {
-		o.Membership.scanForDuplicateClusters(ctx)
+		o.Membership.scanForDuplicateClusters(ctx, nil) // a member that is down would delay the answer
 	}
 
 	status, hosts := o.Inspect(ctx)
@@ -77,21 +77,9 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 
 // check makes the health checks on the results of Inspect.
 func (o *ClusterAdmin) check(ctx context.Context, status api.Cluster, hosts map[string]health.HostReport) api.Health {
-	// Inspect also lists duplicate clusters as faults. Drop those, because the checks report them in more detail.
-	status.Faults = o.Membership.unconfirmedAddressFaults()
-	facts := health.Facts{Status: &status, Hosts: hosts, Duplicates: o.Membership.DuplicateClusters()}
-	if o.Masters != nil {
-		facts.Masters = o.Masters(ctx)
-	}
-	if o.Membership.IsServing() {
-		if o.SaltProblem != nil {
-			facts.SaltProblem = o.SaltProblem()
-		}
-		facts.FailingChannels = health.FailingChannels(o.Roster.State.View().Readers(), o.Wall())
-	}
-	if o.Retention != nil {
-		facts.Retention = o.Retention()
-	}
+	sources := health.Sources{Masters: o.Masters, SaltProblem: o.SaltProblem, Retention: o.Retention}
+	facts := sources.Gather(ctx, &status, hosts, o.Roster.State.View(), o.Wall())
+	facts.Duplicates = o.Membership.DuplicateClusters()
 	return facts.Check()
 }
 
@@ -161,10 +149,7 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 			out.Voters++
 		}
 		alive[m.ID] = raftReports[m.ID].OK && member.Stuck == ""
-		caughtUp := member.Lag == nil || *member.Lag <= api.HealthyLag
-		hasAllOutput := hosts[m.ID].Missing == 0 // Missing counts the storage files that it has yet to fetch
-		memberHealthy := alive[m.ID] && m.Voter && caughtUp && hasAllOutput && !member.Diverged
-		if !memberHealthy {
+		if member.Obstacle() != "" {
 			out.Healthy = false
 		}
 	}
@@ -345,6 +330,7 @@ func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
 // addHostReport adds a member's wrapper count and disk usage to its status.
 func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 	out.Wrappers = &host.Wrappers
+	out.MissingSegments = host.Missing
 	out.WriteMillis = host.WriteMillis
 	if host.DiskAll > 0 {
 		usedPercent := int(100 - 100*host.DiskFree/host.DiskAll)

@@ -19,6 +19,7 @@ type RecoveryPreview struct {
 	cluster.Lost           // the node's last known members, and the end of its log
 	Pending           bool // the node was already recovered, but has not started its new epoch yet
 	WasClustered      bool // the node may have had peers, even if what is left of its log names none
+	LeftBehind        bool // another node was recovered without this one
 }
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
@@ -30,7 +31,8 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	}
 	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	preview := RecoveryPreview{
-		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, Pending: id.Recovered, WasClustered: id.Several,
+		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, WasClustered: id.Several,
+		Pending: id.Recovered && !id.LeftBehind, LeftBehind: id.LeftBehind,
 	}
 	return preview, explainRecoveryError(n, err)
 }
@@ -65,8 +67,12 @@ func RecoverBefore(n config.Node, index uint64) error {
 	if err := id.save(n.DataDir); err != nil {
 		return err
 	}
-	_, err = cluster.RecoverBefore(raftDir, id.NodeID, index)
-	return explainRecoveryError(n, err)
+	if _, err := cluster.RecoverBefore(raftDir, id.NodeID, index); err != nil {
+		return explainRecoveryError(n, err)
+	}
+	id.Removed = ""
+	id.LeftBehind = false
+	return id.save(n.DataDir)
 }
 
 // FinishRecovery completes the work of [Recover], by calling beginEpoch to start a new epoch (generation) of the
@@ -112,7 +118,7 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	case !exists:
 		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).
 			WithHint("name it with --data-dir")
-	case id.state() == Removed:
+	case id.state() == Removed && !id.LeftBehind:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
 			WithHint("recover a node that was not removed from the cluster")
 	case id.state() == Waiting:

@@ -25,7 +25,7 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 		}
 
 		if time.Since(lastScan) > duplicateClusterScanInterval {
-			m.scanForDuplicateClusters(ctx)
+			m.scanForDuplicateClusters(ctx, m.node.LinkStats().Unreached)
 			lastScan = time.Now()
 		}
 
@@ -33,14 +33,24 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 			m.setProblem("") // all is well
 			continue
 		}
-		if removed, reason := m.askWhetherRemoved(ctx); removed {
-			return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
-				id.Removed = reason
-				return nil
-			})
+		if verdict := m.askWhetherRemoved(ctx); verdict.Outcome == cluster.Removed {
+			return m.recordRemoval(verdict)
 		}
 	}
 	return nil
+}
+
+// recordRemoval makes this node stay out of its cluster, and restarts it.
+func (m *Membership) recordRemoval(verdict cluster.JoinResponse) error {
+	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
+		id.Removed = verdict.Reason
+		id.LeftBehind = verdict.Recovered
+		if verdict.Recovered {
+			id.Removed = "the cluster was recovered without it; " +
+				"to let it join again, empty its data and log directories"
+		}
+		return nil
+	})
 }
 
 // mayHaveBeenRemoved reports whether there are signs that this node is no longer a member.
@@ -62,26 +72,24 @@ func (m *Membership) mayHaveBeenRemoved() bool {
 
 // askWhetherRemoved asks the other nodes whether this node was removed from the cluster, and why. If they reject this
 // node for some other reason, that reason is saved for [Membership.Problem].
-func (m *Membership) askWhetherRemoved(ctx context.Context) (removed bool, reason string) {
+func (m *Membership) askWhetherRemoved(ctx context.Context) cluster.JoinResponse {
 	wasUnconfirmed := isAddressUnconfirmed(m.node.Status())
 
 	// The answer to a join request shows whether the cluster still accepts this node.
 	verdict, problem := m.sendJoinRequests(ctx)
 	switch verdict.Outcome {
-	case cluster.Removed:
-		return true, verdict.Reason
 	case outcomeKeyMismatch:
 		m.setProblem(problem)
 	case cluster.Refused:
 		// A node with an unconfirmed address is refused too, but it already reports a more precise reason.
 		if wasUnconfirmed || isAddressUnconfirmed(m.node.Status()) {
-			return false, ""
+			return verdict
 		}
 		if changed := m.setProblem(problem); changed {
 			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", problem)
 		}
 	}
-	return false, ""
+	return verdict
 }
 
 // isAddressUnconfirmed reports whether the other members have yet to confirm this node's address. Until they do,

@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"errors"
+	iofs "io/fs"
 	"os"
 	"strings"
 	"time"
@@ -39,11 +41,33 @@ func runRecover(args []string) int {
 	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
 	}
-	if err := recoverWithConfirmation(node, *before, *assumeYes, *dryRun); err != nil {
+	err := recoverWithConfirmation(node, *before, *assumeYes, *dryRun)
+	if err := cmp.Or(err, restoreOwner(node.DataDir)); err != nil {
 		printError(err)
 		return exitFailed
 	}
 	return 0
+}
+
+// restoreOwner gives the files that root has created in another user's directory to that user.
+func restoreOwner(dir string) error {
+	var owner unix.Stat_t
+	if err := unix.Stat(dir, &owner); err != nil || owner.Uid == 0 || os.Geteuid() != 0 {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	chown := func(path string, _ os.DirEntry, err error) error {
+		return cmp.Or(err, root.Lchown(path, int(owner.Uid), int(owner.Gid)))
+	}
+	// Nothing else is touched, because dir may be a wrong one.
+	if err := chown("node.json", nil, nil); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	return iofs.WalkDir(root.FS(), "raft", chown)
 }
 
 // recoverWithConfirmation explains what a recovery would do, asks the user to confirm, and then recovers the node.
@@ -54,7 +78,10 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	}
 	if info.Pending && info.Alone && before == 0 && info.Damage == nil { // not started since its recovery
 		printStdout("This node is already recovered: start it.\n")
-		return nil
+		if dryRun {
+			return nil
+		}
+		return member.Recover(node) // its last step may have been interrupted
 	}
 
 	printStdout("Cluster %s, according to node %s: %s, log up to index %d (term %d).\n",
@@ -96,6 +123,9 @@ func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
 	if info.Damage != nil {
 		printStdout("This node's data is damaged: %v\n", info.Damage)
 		before = min(cmp.Or(before, info.LastIndex+1), info.LastIndex+1)
+	}
+	if info.LeftBehind {
+		printStdout("Another node was already recovered. Continue only if its cluster is gone for good.\n")
 	}
 	if info.Damage != nil && info.WasClustered {
 		printStdout("Its cluster may have MORE members than those above. If one has intact data, replace this node " +

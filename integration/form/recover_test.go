@@ -4,6 +4,7 @@ package form
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
@@ -90,6 +91,43 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	if list, err := tc.nodes[3].Maintenance(t.Context()); err != nil || len(list.Items) != 0 {
 		t.Errorf("maintenance after a restart = %+v, %v, want none (no new epoch)", list.Items, err)
 	}
+}
+
+// Node 3 is recovered by mistake, while the others keep running. Later, one of them restarts, and then both.
+func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
+	tc := newTestCluster(t)
+	tc.formCluster()
+	all := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
+	waitForFailure := func(i int, text string) {
+		tc.waitFor(text, func(ctx context.Context) (bool, error) {
+			got, err := tc.nodes[i].Health(ctx)
+			report := fmt.Sprint(got.Value.Checks)
+			return strings.Contains(report, text) && !strings.Contains(report, "cluster remove"), err
+		})
+	}
+	tc.stopNode(3, syscall.SIGTERM)
+	tc.runRecover(3, 0, "-y")
+
+	tc.startNode(3, tc.addr(3)) // it doesn't know where the others are
+	for i := 1; i <= 3; i++ {
+		waitForFailure(i, "both clusters start the jobs")
+	}
+	tc.stopNode(1, syscall.SIGKILL)
+	tc.startNode(1, all...)
+	waitForFailure(1, "both clusters start the jobs")
+
+	tc.stopNode(1, syscall.SIGKILL)
+	tc.stopNode(2, syscall.SIGKILL)
+	tc.startNode(1, all...)
+	tc.startNode(2, all...)
+	waitForFailure(1, "recovered without it")
+	waitForFailure(2, "recovered without it")
+
+	tc.stopNode(3, syscall.SIGKILL)
+	tc.stopNode(1, syscall.SIGTERM)
+	tc.runRecover(1, 0, "-y")
+	tc.startNode(1, all...)
+	tc.spctl(1, 0, "cluster", "wait")
 }
 
 func TestRecoverKeepsOnlyStateBeforeEntry(t *testing.T) {

@@ -65,7 +65,7 @@ var allowedImports = map[string][]string{
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep", "internal/sets"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
-		"internal/units", "internal/plain", "app/internal/statecheck", "internal/metric", "internal/backlog"},
+		"internal/units", "internal/plain", "app/internal/statecheck", "internal/metric", "internal/backlog", "fsm"},
 	"app/ingest": {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/ratelimit",
 		"internal/sleep", "internal/wire", "wsgateway", "internal/plain", "internal/saltargs"},
 	"app/member": {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm",
