@@ -54,7 +54,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 	}
 	c.completeFirstArg(transfer, nodeNames)
 
-	cmd.AddCommand(status, members, health, c.clusterInitCommand(), moved, transfer)
+	cmd.AddCommand(status, members, health, c.clusterWaitCommand(), c.clusterInitCommand(), moved, transfer)
 	cmd.AddCommand(c.clusterRemoveCommand(), c.clusterLeaveCommand(), c.recoverCommand())
 	return cmd
 }

@@ -200,21 +200,13 @@ func clusterWarnings(cluster *api.Cluster) []string {
 
 // describeMemberProblems returns a phrase for each problem of the member m. leader may be nil.
 func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) (problems []string) {
-	switch {
-	case m.Problem != "":
-		problems = append(problems, m.Problem)
-	case m.State == "unreachable":
-		problems = append(problems, "does not answer"+gossipStatusSuffix(m))
-	case !m.Voter:
-		problems = append(problems, "is catching up and does not vote yet")
-	case m.Lag != nil && *m.Lag > api.HealthyLag:
-		problems = append(problems, fmt.Sprintf("is catching up (%d entries behind)", *m.Lag))
-	case m.Stuck != "":
+	if m.Diverged && m.Stuck != "" {
 		problems = append(problems, m.Stuck)
 	}
-
-	if m.Diverged {
-		problems = append(problems, "state differs from that of the others")
+	if obstacle := m.Obstacle(); m.State == "unreachable" && m.Problem == "" {
+		problems = append(problems, obstacle+gossipStatusSuffix(m))
+	} else if obstacle != "" {
+		problems = append(problems, obstacle)
 	}
 	if versionDiffers(m, leader) {
 		problems = append(problems, "version differs from the leader's")

@@ -56,6 +56,7 @@ var examples = map[string]string{
 	"spctl cluster status":          "spctl cluster status",
 	"spctl cluster members":         "spctl cluster members",
 	"spctl cluster health":          "spctl cluster health",
+	"spctl cluster wait":            "spctl cluster wait --can-stop sp-2 --timeout 10m",
 	"spctl cluster init":            "spctl cluster init",
 	"spctl cluster moved":           "spctl cluster moved",
 	"spctl cluster transfer-leader": "spctl cluster transfer-leader sp-2",
