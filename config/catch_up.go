@@ -38,7 +38,7 @@ func (r jobReader) readCatchUp() {
 	case !j.UseWrapper:
 		r.reportError(f, "leave out catch_up or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper: without it, a machine that was unreachable may have run the command")
-	case schedule.IsNeverDueAfter(oldestTimeToCatchUp):
+	case schedule.IsNeverDueAfter(oldestTimeToCatchUp) && !r.isSwitchedOff():
 		r.warnIgnored(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
 	}
 

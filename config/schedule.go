@@ -41,6 +41,12 @@ type scheduleInput struct {
 // isNever reports whether the job deliberately has no scheduled times.
 func (in *scheduleInput) isNever() bool { return strings.TrimSpace(in.expr) == cronexpr.Never }
 
+// isSwitchedOff reports whether a job says "schedule: never". It may then keep the keys that modify a schedule.
+func (r *mapReader) isSwitchedOff() bool {
+	f, ok := r.mapping.field("schedule")
+	return ok && strings.TrimSpace(f.val.text) == cronexpr.Never
+}
+
 // scheduleReader reads the keys of one job's schedule.
 type scheduleReader struct {
 	*mapReader // reads the job's YAML mapping and reports problems
@@ -226,7 +232,7 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 			continue
 		}
 		s.keyFields[name] = f
-		if input.isNever() {
+		if input.isNever() && !s.isSwitchedOff() {
 			s.warnIgnored(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
