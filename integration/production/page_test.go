@@ -3,15 +3,19 @@
 package production
 
 import (
-	"fmt"
+	"errors"
 	"os"
 	"slices"
 	"strings"
+	"time"
+
+	testrig "github.com/syscollective/saltpeter/integration/rig"
 )
 
 const (
 	productionPage = "production.md"
 	upgradePage    = "upgrade.md"
+	recoveryPage   = "recovery.md"
 
 	previewSection = "For each pull request"
 	deploySection  = "After each merge"
@@ -68,29 +72,81 @@ func (r *rig) follow(page, title string) {
 	r.must(err)
 }
 
-// tryToFollow runs each block of a section on the hosts that its first line names. It returns the last output.
+// tryToFollow runs all blocks of a section, even after one has failed. It returns the last output.
 func (r *rig) tryToFollow(page, title string) (out string, err error) {
+	for _, block := range r.blocksOf(page, title) {
+		var blockErr error
+		out, blockErr = r.pasteOnItsHosts(block)
+		err = errors.Join(err, blockErr)
+	}
+	return out, err
+}
+
+// followInVain is like follow, but some command must fail.
+func (r *rig) followInVain(page, title string) {
+	r.Helper()
+	r.logStep("%s: %s, which must fail", page, title)
+	if out, err := r.tryToFollow(page, title); err == nil {
+		r.Errorf("%q has succeeded: %s", title, out)
+	}
+}
+
+func (r *rig) blocksOf(page, title string) []string {
 	sections := r.readSections(page)
 	i := slices.IndexFunc(sections, func(s section) bool { return s.title == title })
 	if i < 0 || len(sections[i].blocks) == 0 {
 		r.Fatalf("%s has no commands under %q", page, title)
 	}
-	for _, block := range sections[i].blocks {
-		firstLine, script, _ := strings.Cut(block, "\n")
-		hosts, ok := strings.CutPrefix(firstLine, "# on ")
-		if !ok {
-			r.Fatalf("%s: this block doesn't name its hosts:\n%s", page, block)
-		}
-		if strings.Contains(script, " --strict") && !r.hasStrictFlag() {
-			script = strings.ReplaceAll(script, " --strict", "")
-		}
-		for host := range strings.SplitSeq(hosts, ", ") {
-			if out, err = r.try(host, script); err != nil {
-				return out, fmt.Errorf("%s: %w", title, err)
-			}
+	return sections[i].blocks
+}
+
+// pasteOnItsHosts runs a block on the hosts that its first line names, or else on salt-1.
+func (r *rig) pasteOnItsHosts(block string) (out string, err error) {
+	firstLine, _, _ := strings.Cut(block, "\n")
+	hosts, ok := strings.CutPrefix(firstLine, "# on ")
+	if !ok {
+		hosts = "salt-1"
+	}
+	for _, host := range without(strings.Split(hosts, ", "), r.dead...) {
+		var hostErr error
+		out, hostErr = r.paste(host, block)
+		err = errors.Join(err, hostErr)
+	}
+	return out, err
+}
+
+// paste runs a block as a person's shell does, and answers its questions with yes. A block that hangs ends the scene.
+func (r *rig) paste(host, block string) (string, error) {
+	block = strings.NewReplacer("saltpeter recover", "saltpeter recover -y", "apt install ./", "apt install -y ./",
+		"restore FILE", "restore -y saltpeter.backup").Replace(block)
+	if strings.Contains(block, " --strict") && !r.hasStrictFlag() {
+		block = strings.ReplaceAll(block, " --strict", "")
+	}
+	const waitForThree = "spctl cluster wait --voters 3"
+	if strings.Contains(block, waitForThree) && !strings.Contains(r.run(host, "spctl cluster --help"), " wait ") {
+		block = strings.ReplaceAll(block, waitForThree, oldWaitForThree)
+	}
+
+	began := time.Now()
+	out, err := execute(2*maxWait, "./hosts", "on", host, testrig.AsPasted(block))
+	if time.Since(began) >= 2*maxWait {
+		r.Fatalf("a block hangs: %v", err)
+	}
+	return out, err
+}
+
+// oldWaitForThree stands for "cluster wait" in programs that lack it.
+const oldWaitForThree = "until spctl cluster status | grep '3 voters' && spctl cluster status; do sleep 1; done"
+
+// checkUnchanged returns a function that checks that some files of a host are as they are now.
+func (r *rig) checkUnchanged(host, files string) (check func()) {
+	before := r.run(host, "sha256sum "+files)
+	return func() {
+		r.Helper()
+		if after := r.run(host, "sha256sum "+files); after != before {
+			r.Errorf("files on %s have changed from\n%s\nto\n%s", host, before, after)
 		}
 	}
-	return out, nil
 }
 
 // hasStrictFlag reports whether the installed spctl knows --strict. Older programs run without the flag, so that they

@@ -42,7 +42,9 @@ var scenes = []scene{
 	{"haproxy", func(r *rig) { useBalancer(r, "HAProxy") }},
 	{"backup", restoreNightlyBackup},
 	{"patch-night", patchAndRebootEveryHost}, // late, because reboots hold back messages for five minutes
-	{"upgrade", upgradeAndGoBack},            // must be last, because it leaves the last release installed
+	{"lost-majority", recoverAndBootLostHosts},
+	{"quickstart", growFromQuickstart},
+	{"upgrade", upgradeAndGoBack}, // must be last, because it leaves the last release installed
 }
 
 func TestProduction(t *testing.T) {

@@ -58,6 +58,19 @@ func pushFromCI(r *rig) {
 }
 
 func replaceCertificate(r *rig) {
+	checkSecrets := r.checkUnchanged("salt-1", "setup/*.pem setup/ca.key setup/*.token /etc/saltpeter{.key,-tls/*}")
+	r.follow(productionPage, "2. Get a certificate")
+	r.followInVain(productionPage, "4. Create tokens")
+	_, err := r.pasteOnItsHosts(r.blocksOf(productionPage, "3. Form the cluster")[0])
+	r.must(err)
+	r.run("salt-1", "mv setup/ca.key setup/away")
+	r.followInVain(productionPage, "Issue it")
+	r.run("salt-1", "mv setup/away setup/ca.key")
+	r.run("salt-1", "cp setup/server.pem good.pem; openssl x509 <good.pem >setup/server.pem")
+	r.followInVain(productionPage, "Install it")
+	r.run("salt-1", "mv good.pem setup/server.pem")
+	checkSecrets()
+
 	r.renewCertificate()
 
 	r.follow(productionPage, "Issue it")

@@ -8,7 +8,7 @@ import (
 )
 
 // lastRelease is the commit that the upgrade begins at.
-const lastRelease = "d080422"
+const lastRelease = "19fe39c"
 
 // The job prints output that can't be compressed much, and keeps a copy on the machine.
 const noisyJob = `
@@ -66,7 +66,17 @@ func (r *rig) checkWrapperThroughBalancer() {
 func (r *rig) restore() {
 	r.checkTicks(0)
 	defer r.beginOutage(machines...)()
-	r.follow(productionPage, "Restore a backup")
+	block := asAdmin + r.blocksOf(recoveryPage, "Restore")[0]
+	for range 2 {
+		_, err := r.paste("ci", block)
+		r.must(err)
+	}
+	r.run("ci", "truncate -s 100 saltpeter.backup")
+	if _, err := r.paste("ci", block); err == nil {
+		r.Error("a damaged backup was restored")
+	}
+	r.checkManualStart("dump") // the maintenance lasts
+	r.follow(recoveryPage, "After a restore")
 }
 
 func restoreNightlyBackup(r *rig) {
@@ -74,6 +84,7 @@ func restoreNightlyBackup(r *rig) {
 	r.run("salt-3", `spctl start saltpeter-backup --follow
 		scp "$(ls -t /var/backups/saltpeter/*.backup | head -n 1)" ci:saltpeter.backup`)
 	removeJob()
+	defer r.checkUnchanged("salt-3", r.run("salt-3", "echo /var/backups/saltpeter/*"))()
 
 	r.restore()
 
@@ -99,7 +110,11 @@ after-long: {after: long, targets: db-1, command: record}
 	r.run("salt-1", "spctl start long")
 	r.waitFor("the long command to start", func() bool { return len(r.executionsOf("long")) > 0 })
 
+	r.failToUpgrade(oldVersion)
 	r.follow(upgradePage, "Upgrade")
+	defer r.checkUnchanged("salt-1", "old/state.backup /etc/saltpeter.key")()
+	r.followInVain(upgradePage, "Upgrade") // the backups exist
+	r.follow(upgradePage, "Update the wrappers")
 
 	r.checkVersion(newVersion)
 	r.run("db-1", "touch /run/upgraded")
@@ -108,12 +123,57 @@ after-long: {after: long, targets: db-1, command: record}
 	checkOutput()
 	r.checkWorkload()
 
+	r.runOnEach(masters, hideBackup)
+	r.followInVain(upgradePage, "Go back")
+	r.runOnEach(masters, returnBackup)
+	r.checkVersion(newVersion)
+
 	endOutage := r.beginOutage(machines...)
+	r.failToRestoreWhileGoingBack()
 	r.follow(upgradePage, "Go back")
+	r.follow(upgradePage, "Update the wrappers")
+	r.follow(productionPage, "4. Create tokens")
+	r.run("salt-1", oldWaitForThree)
+	r.follow(recoveryPage, "After a restore")
 	endOutage()
 
 	r.checkVersion(oldVersion)
 	checkOutput()
+}
+
+const (
+	hideBackup   = "mv old/state.backup good.backup; head -c 1000 good.backup > old/state.backup"
+	returnBackup = "mv good.backup old/state.backup"
+)
+
+// failToUpgrade begins the upgrade while a node is down, and then without the new package.
+func (r *rig) failToUpgrade(oldVersion string) {
+	r.run("salt-3", "systemctl stop saltpeter")
+	r.followInVain(upgradePage, "Upgrade")
+	r.run("salt-3", "systemctl start saltpeter; "+oldWaitForThree)
+	r.checkVersion(oldVersion)
+
+	r.runOnEach(masters, "mv new away; "+oldWaitForThree)
+	r.followInVain(upgradePage, "Upgrade")
+	r.runOnEach(masters, "mv away new; rm -f old/state.backup")
+	r.checkVersion(oldVersion)
+}
+
+// failToRestoreWhileGoingBack damages the backup just before the last block. The empty cluster must then start nothing.
+func (r *rig) failToRestoreWhileGoingBack() {
+	blocks := r.blocksOf(upgradePage, "Go back")
+	for i, block := range blocks {
+		isLast := i == len(blocks)-1
+		if isLast {
+			r.run("salt-1", hideBackup)
+		}
+		if _, err := r.pasteOnItsHosts(block); (err != nil) != isLast {
+			r.Fatalf("block %d of going back: %v", i+1, err)
+		}
+	}
+	_, _ = r.tryToFollow(recoveryPage, "After a restore") // a careless person goes on
+	r.run("salt-1", returnBackup)
+	r.runUntilOK("salt-1", "spctl start saltpeter-backup 2>&1 | grep maintenance")
 }
 
 // removeDeployment undoes the page's steps, as far as is needed to follow it again, and clears the test's logs.

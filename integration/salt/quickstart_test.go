@@ -137,7 +137,7 @@ func runDocumentCommands(t *testing.T, saltRig *saltrig.Rig, doc, dir string) st
 	var transcript strings.Builder
 	for _, block := range blocks {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-		cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", block[1])
+		cmd := exec.CommandContext(ctx, "bash", "-c", rig.AsPasted(block[1]))
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+saltRig.Bin+":"+os.Getenv("PATH"))
 		cmd.WaitDelay = 5 * time.Second
 		out, err := cmd.CombinedOutput()

@@ -24,6 +24,13 @@ sp_wrapper:
 
 {%- else %}
 
+sp_wrapper directory:
+  file.directory:
+    - name: {{ salt['file.dirname'](path) | tojson }}
+    - makedirs: True
+    - mode: '0755'
+    - creates: {{ salt['file.dirname'](path) | tojson }}
+
 sp_wrapper:
   file.managed:
     - name: {{ path | tojson }}
@@ -34,14 +41,11 @@ sp_wrapper:
     - user: {{ conf.get('user', 'root') | tojson }}
     - group: {{ conf.get('group', 'root') | tojson }}
     - mode: '0755'
-    - makedirs: True
-
-# Fails now, not at the first run, if the file is for another architecture or on a noexec file system.
-sp_wrapper works:
-  cmd.run:
-    - name: {{ (path | quote ~ ' version') | tojson }}
-    - onchanges:
-      - file: sp_wrapper
+    # Keeps the working wrapper if the new file is damaged, for another architecture, or on a noexec file system.
+    - tmp_dir: {{ salt['file.dirname'](path) | tojson }}
+    - check_cmd: sh -c '"$0" version | grep .'
+    - require:
+      - file: sp_wrapper directory
 
 # A highstate syncs modules automatically, but state.apply of one file doesn't.
 saltpeter module:
