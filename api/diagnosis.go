@@ -38,6 +38,8 @@ type MatchedMachine struct {
 	// Maintenance describes the active maintenance window that covers the machine, including its reason if it has one.
 	// It is empty if there is no such window.
 	Maintenance string `json:"maintenance,omitempty"`
+	// Conflict says what to do if the machine stays in the job although the masters' cache doesn't match it.
+	Conflict string `json:"conflict,omitempty"`
 }
 
 // JobTargets lists the machines that a job would run on if it started now.

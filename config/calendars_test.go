@@ -64,7 +64,8 @@ func TestCalendarProblems(t *testing.T) {
 			"no calendar uses this file"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, newICalFile()},
 			"is not a valid calendar name"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, newICalFile()},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "schedule: '0 0 * * *'", "after: k") +
+			"k: {schedule: never, targets: a, command: c}")}, newICalFile()},
 			"has no effect"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, newICalFile()},
 			"never due"},

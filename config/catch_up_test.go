@@ -29,10 +29,10 @@ func TestCatchUpProblems(t *testing.T) {
 	}
 }
 
-func TestCatchUpWithoutScheduleGetsWarning(t *testing.T) {
+func TestJobThatIsSwitchedOffMayKeepCatchUp(t *testing.T) {
 	r := loadYAML("j:\n" + indent("schedule: never\ntargets: '*'\ncommand: 'true'\ncatch_up: 1h"))
-	if got := problemsAtPath(r, "j.catch_up"); !strings.HasPrefix(got, "warning: has no effect") {
-		t.Errorf("problems = %q, want a warning", got)
+	if got := problemsAtPath(r, "j.catch_up"); got != "" {
+		t.Errorf("problems = %q, want none", got)
 	}
 	if got := mustFindJob(t, r, "j").CatchUp; got != 0 {
 		t.Errorf("CatchUp = %s, want it switched off", got)

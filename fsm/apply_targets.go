@@ -142,6 +142,9 @@ func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.Target
 		if oldState == saltpeter.Waiting && newState == saltpeter.NotStarted && deadlinePassed {
 			result.reason = saltpeter.ReasonTooLate
 		}
+		if oldState == saltpeter.Waiting && len(r.Batches) == 0 && !deadlinePassed && a.s.exemptsHeldMachines() {
+			r.DownAtStart++
+		}
 		a.endTarget(r, end.Target, result)
 	case newState == saltpeter.Failed && a.s.canEndTargetAfterReboot(t): // the leader proposes Failed for a reboot
 		a.endRebootedTarget(r, end.Target, end.Text)

@@ -218,3 +218,6 @@ func (s *state) recordsRestoredRevision() bool { return s.rulesActive(CodeRules7
 
 // keepsProblemsOfNewerBackup reports whether a restore takes a job's problems from a backup that has newer results.
 func (s *state) keepsProblemsOfNewerBackup() bool { return s.rulesActive(CodeRules8) }
+
+// exemptsHeldMachines reports whether stop_after_failures ignores the machines that the leader ends before any launch.
+func (s *state) exemptsHeldMachines() bool { return s.rulesActive(CodeRules8) }

@@ -141,6 +141,11 @@ const letSaltChooseJobID = ""
 
 // publish sends one Salt job to salt-api, with jid as its job ID. It does not wait for the minions to run the job.
 func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishResponse, error) {
+	if terms, ok := p.Kwargs["tgt"].([]string); ok && p.Function == matchFunction { // the user lacks that permission
+		command := "echo {{ " + jinjaMatchCondition(terms) + " }}"
+		kwargs := map[string]any{"cmd": command, "template": "jinja", "python_shell": true}
+		p = &Publication{Target: p.Target, Function: "cmd.run_all", Kwargs: kwargs}
+	}
 	fields := addTargetFields(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
 	if len(p.Kwargs) > 0 {
 		// Don't use "arg": Salt would parse a string such as X=5 in it as a keyword argument.

@@ -15,7 +15,7 @@ import (
 //	... /bin/sh -c SCRIPT /path/to/sp_wrapper '+ ID1:TOKEN1 ID2:TOKEN2 - ID3:TOKEN3' --machine web1 ...
 //
 // "+" means that the machine's own grains and pillar match the targets of the launches that follow. "-" means that they
-// don't, so the script reports those launches as failed instead of starting them.
+// don't, so the script reports those launches as failed instead of starting them. "=" is the same, for a broken pillar.
 
 // bundleScript is a shell script that starts the wrappers of several launches in parallel. $0 is the wrapper's path, $1
 // lists the launches, and the other arguments are passed to every wrapper. For each launch that fails to start, the
@@ -26,12 +26,12 @@ const bundleScript = `set -f; w=$0; ` + findWrapperScript +
 	// $said collects the output of the loop over the words in $1.
 	`said=$(for x in $p; do case $x in ` +
 	// "+" and "-" set $own, which says whether this machine matches the targets of the launches that follow.
-	`-) own=;; +) own=1;; ` +
+	`-) own= text="` + unmatchedText + `";; =) own= text="` + brokenPillarText + `";; +) own=1;; ` +
 	// Any other word is "launchID:token". Handle it in a background subshell.
 	`*) (` +
 	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; ` +
 	// 125 is unmatchedCode.
-	`else text="` + unmatchedText + `"; code=125; fi; ` +
+	`else code=125; fi; ` +
 	// $text is unquoted, so that echo prints it on one line.
 	`[ $code = 0 ] || echo "${x%%:*} $code" $text` +
 	`) & ;; ` +
@@ -104,7 +104,8 @@ func (g *sameConditionLaunches) writeTemplate(template *strings.Builder) {
 
 	template.WriteString("{% if mine %}")
 	if g.matchTerms != nil {
-		template.WriteString("{{ '+' if " + jinjaMatchCondition(g.matchTerms) + " else '-' }} ")
+		signs := map[string]string{unmatchedText: "- ", brokenPillarText: "= "}
+		template.WriteString(jinjaIfMinionMatches(g.matchTerms, "+ ", func(text string) string { return signs[text] }))
 	} else {
 		template.WriteString("+ ")
 	}

@@ -202,7 +202,7 @@ class Config:
         return stamps
 
     def _load(self):
-        if not os.access(self.file, os.R_OK):
+        if not os.access(self.file, os.R_OK) and (os.path.exists(self.file) or not self._included_files()):
             raise Refusal("denied" if os.path.exists(self.file) else "failed",
                           "%s can't be read; is a salt-master configured here, and may this user read it?" % self.file)
         opts = salt.config.master_config(self.file)
@@ -460,6 +460,8 @@ class Bridge:
         if request.get("pillar"):   # only Salt 3008 has these two banks, and can lose one without the other
             cache = self.config.get(new_matcher).cache
             result["nopillar"] = sorted(set(cache.list("grains")) - set(cache.list("pillar")))
+        if request.get("expand"):
+            result["expanded"] = expand_nodegroups(request["expand"], self.config.opts.get("nodegroups") or {})
         return result
 
     def _match(self, target_type, text):
@@ -492,10 +494,12 @@ class Bridge:
         if request["output"]:
             self.bus.track(request["jid"], request["output"])
         args = salt.utils.args.condition_input([], request["kwarg"] or None)
+        if "grace" in request:  # the job can't be repeated, so it goes only to a master that has just answered
+            self._ping_master(request)
         check_not_expired(request)  # check again, because the steps above can be slow
         try:
             result = client.pub(salt_target(target_type, text), request["fun"], args, target_type, jid=request["jid"],
-                                timeout=max(0.5, seconds_left(request) - 0.3))
+                                timeout=max(0.5, seconds_left(request) + request.get("grace", 0) - 0.3))
         except salt.exceptions.SaltReqTimeoutError:
             self.config.discard(new_local_client)
             raise Refusal("doubtful", "the master did not answer the publish in time")
@@ -569,16 +573,14 @@ class Bridge:
                 state = (key_store.fetch("keys", minion) or {}).get("state")
                 status = {s: s == state for s in ("accepted", "pending", "rejected")}
                 status["denied"] = bool(key_store.fetch("denied_keys", minion))
-            # Up to Salt 3007, one entry holds both grains and pillar.
-            if status.pop("accepted") and has_data_cache and not data_cache.contains("minions/" + minion, "data"):
-                status["blank"] = not data_cache.contains("grains", minion)
-                status["no_pillar"] = not status["blank"] and not data_cache.contains("pillar", minion)
+            if status.pop("accepted") and has_data_cache:
+                status.update(cache_status(data_cache, minion))
             if any(status.values()):
                 statuses[minion] = status
         return statuses
 
-    def op_health(self, request):
-        """Ping one of the master's workers, and return the master's version, settings and key count."""
+    def _ping_master(self, request):
+        """Raise an error unless one of the master's workers answers before the request expires."""
         opts = self.config.get(dict)
         uri = "tcp://%s:%s" % (salt.utils.network.ip_bracket(opts["interface"]), opts["ret_port"])
         with salt.channel.client.ReqChannel.factory(opts, crypt="clear", master_uri=uri) as channel:
@@ -587,9 +589,34 @@ class Bridge:
             raise Refusal("unreachable", NOT_IN_CLUSTER)
         if not isinstance(reply, dict) or reply.get("cmd") != "ping":
             raise Refusal("unreachable", "the master sent no sensible answer to a ping: %r" % (reply,))
+
+    def op_health(self, request):
+        """Ping the master, and return its version, settings and key count."""
+        self._ping_master(request)
+        opts = self.config.opts
         return {"salt": salt.version.__version__, "filtered": bool(opts.get("zmq_filtering")), "bus": self.bus.up,
                 "job_cache": bool(opts.get("job_cache", True)), "data_cache": bool(opts.get("minion_data_cache", True)),
-                "keys": len(self.config.get(new_matcher)._pki_minions())}
+                "syndics": bool(opts.get("order_masters")), "keys": len(self.config.get(new_matcher)._pki_minions())}
+
+
+def cache_status(cache, minion):
+    """Say what a master's cache lacks for a minion. Salt 3008 ignores the entries of earlier versions."""
+    if int(salt.version.__version__[:4]) < 3008:
+        data = cache.fetch("minions/" + minion, "data") or {}
+        has_grains, pillar = bool(data.get("grains")), data.get("pillar")
+    else:
+        has_grains = cache.contains("grains", minion)
+        pillar = cache.fetch("pillar", minion) if cache.contains("pillar", minion) else None
+    return {"blank": not has_grains, "no_pillar": has_grains and (pillar is None or "_errors" in pillar)}
+
+
+def expand_nodegroups(terms, nodegroups):
+    """Replace the nodegroups among the terms of a compound expression as Salt does. Return [] if that fails."""
+    words = []
+    for term in terms:
+        words += salt.utils.minions.nodegroup_comp(term[2:], nodegroups) or [""] if term.startswith("N@") else [term]
+    is_plain = all(isinstance(w, str) and w.split() == [w] and not w.startswith(("N@", "R@")) for w in words)
+    return words if is_plain else []
 
 
 def salt_target(target_type, text):

@@ -53,6 +53,9 @@ func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, 
 		return matched, err
 	}
 	fields := map[string]any{"type": e.Type, "text": e.textForSalt(), "pillar": e.needsCachedPillar()}
+	if terms := e.minionDataMatchTerms(); hasNodegroup(terms) {
+		fields["expand"] = terms
+	}
 	err := b.query(ctx, "resolve", fields, &matched)
 	if err == nil && e.Type == "list" { // the IDs that Salt never saw are missing too
 		matched = matchResultForListTarget(e.Text, matched.Minions)
@@ -99,6 +102,9 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 	}
 	if !p.Deadline.IsZero() {
 		fields["expires"] = p.Deadline
+		if deadline, ok := ctx.Deadline(); ok {
+			fields["grace"] = max(deadline.Sub(p.Deadline).Seconds(), 0)
+		}
 	}
 
 	var resp struct{ Minions []string }
@@ -127,7 +133,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	}
 
 	// Subscribe before publishing, so that no reply is missed.
-	jid := b.returns.newPingID(time.Now())
+	jid := newPingID()
 	wanted := sets.Of(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions)) // the wanted minions that the master expects to reply
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
@@ -237,7 +243,8 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 		Filtered, Bus bool   // whether zmq_filtering is on, and whether the event bus is connected
 		JobCache      bool   `json:"job_cache"`
 		DataCache     bool   `json:"data_cache"`
-		Keys          int    // number of accepted keys
+		Syndics       bool
+		Keys          int // number of accepted keys
 	}
 
 	// A process that has just started needs a moment to connect to the event bus.
@@ -259,6 +266,9 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	}
 	if !resp.JobCache {
 		notes = append(notes, "job_cache is off: returns that were missed can't be looked up")
+	}
+	if resp.Syndics {
+		notes = append(notes, "order_masters is on: minions behind a syndic get no jobs through this master")
 	}
 	if !resp.DataCache {
 		notes = append(notes, noDataCacheNote)

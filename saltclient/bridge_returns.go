@@ -2,8 +2,7 @@ package saltclient
 
 import (
 	"encoding/json"
-	"fmt"
-	"os"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -93,7 +92,6 @@ type returnCache struct {
 	order     []string                       // keys of jobs, oldest first
 	bytes     int                            // total size of the cached results
 	listeners map[string]func(minion string) // callbacks of subscribers, by job ID
-	pingCount int                            // number of ping IDs generated so far
 }
 
 // jobReturns holds the cached results of one Salt job.
@@ -225,13 +223,10 @@ func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 	return out
 }
 
-// newPingID returns a new Salt job ID for a ping. The ID is a timestamp with a suffix, as with Salt's unique_jid
-// option. The suffix keeps it from colliding with launch IDs, which are plain timestamps.
-func (c *returnCache) newPingID(now time.Time) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.pingCount++
-	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
+// newPingID returns a Salt job ID for a ping. Some job caches accept only plain timestamps. It is a random one from two
+// to three hours ago, so that no launch or query is about to use it.
+func newPingID() string {
+	return saltpeter.LaunchIDAt(time.Now().Add(-2*time.Hour - rand.N(time.Hour))).String()
 }
 
 // subscribe watches for results of the Salt job jid. When one of the given minions returns its first result, the

@@ -89,7 +89,7 @@ func TestBridgeIgnoresTrimmedReturnEvent(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, `
 def run_job(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "whole", "stderr": ""}
 def bus_event(minion, data):
-    is_ping = "_" in data["jid"]
+    is_ping = not data["jid"].startswith("1970")
     return data if is_ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
 `)
 	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", Output: 9}
@@ -328,13 +328,14 @@ func TestBridgeKeyStatuses(t *testing.T) {
 	patch := `
 class Cache:
     def __init__(self, opts=None, driver=None): pass
-    def contains(self, bank, key): return key == "m2" and bank == "grains"
+    def contains(self, bank, key): return (key == "m2" and bank == "grains") or key == "data"
     def fetch(self, bank, key):
         states = {"m1": "accepted", "m2": "accepted", "new": "pending", "bad": "rejected"}
         return ["old key"] * (key == "m2") if bank == "denied_keys" else {"state": states.get(key), "pub": ""}
 CkMinions.cache = Cache()
 salt = sys.modules["salt"]
 salt.cache.Cache = Cache
+salt.version.__version__ = "3008.1"
 for name in "minions/m1", "minions/m2", "minions_denied/m2", "minions_pre/new", "minions_rejected/bad":
     os.makedirs(config_dir + "/" + name, exist_ok=True)
 `

@@ -32,7 +32,7 @@ func (m *Masters) Execute(
 
 	// sendWithFailover tries the masters in turn. It splits a master's machines into groups, and calls send for each
 	// group. The machines that send returns as unreached go on to the next master.
-	p := wrapperlessPublication(launch, job, deadline)
+	p := wrapperlessPublication(launch, m.withExpandedTargets(job), deadline)
 	splitIntoLists := func(machines []string) (out []recipientGroup) {
 		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
 			out = append(out, recipientGroup{machines: list})
@@ -126,7 +126,8 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	target := jobTargetExpression(job)
 	if terms := target.termsCheckableByMinion(); terms != nil {
 		kwargs["template"] = "jinja"
-		kwargs["cmd"] = jinjaIfMinionMatches(terms, jinjaVerbatim(command), targetMismatchCommandLine(job.Shell))
+		kwargs["cmd"] = jinjaIfMinionMatches(terms, jinjaVerbatim(command),
+			func(reason string) string { return targetMismatchCommandLine(job.Shell, reason) })
 		if job.Cwd != "" { // Salt renders cwd as a template too
 			kwargs["cwd"] = jinjaVerbatim(job.Cwd)
 		}

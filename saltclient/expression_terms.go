@@ -12,14 +12,8 @@ func hasTermType(term, letters string) bool {
 	return (at == 1 || at == 2) && strings.Contains(letters, term[:1])
 }
 
-// isDataTerm reports whether a term is about grains, pillar or addresses.
-func isDataTerm(term string) bool { return hasTermType(term, "GPIJS") }
-
-// usesTermTypes reports whether e has a term with one of the given letters, or a nodegroup, which may contain any.
-func (e TargetExpression) usesTermTypes(letters string) bool {
-	return slices.ContainsFunc(e.minionDataMatchTerms(),
-		func(term string) bool { return hasTermType(term, letters+"N") })
-}
+// isDataTerm reports whether a term is about grains, pillar or addresses, or is a nodegroup, which may be.
+func isDataTerm(term string) bool { return hasTermType(term, "GPIJSN") }
 
 // The arguments of withoutDataTerms.
 const (
@@ -49,7 +43,7 @@ func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
 		}
 		wanted = enclosing[len(enclosing)-1]
 	}
-	if text := strings.Join(words, " "); text != "*" {
+	if text := strings.Join(words, " "); strings.Trim(text, "() ") != "*" {
 		return TargetExpression{Type: "compound", Text: []string{text}}
 	}
 	return allMinions
@@ -69,6 +63,19 @@ func (e TargetExpression) listedNames() (names []string) {
 }
 
 // needsCachedPillar reports whether e is about pillar, and a minion could check it if the masters can't.
-func (e TargetExpression) needsCachedPillar() bool {
-	return e.usesTermTypes("IJ") && e.termsCheckableByMinion() != nil
+func (e TargetExpression) needsCachedPillar() bool { return hasPillarTerm(e.termsCheckableByMinion()) }
+
+func hasPillarTerm(terms []string) bool {
+	return slices.ContainsFunc(terms, func(term string) bool { return hasTermType(term, "IJ") })
+}
+
+// pillarErrorsTerm matches a pillar that Salt has failed to render. Such a pillar says nothing about a machine's role.
+const pillarErrorsTerm = "I@_errors:*"
+
+// orBrokenPillar returns an expression to which a minion says no only if it really doesn't match e.
+func (e TargetExpression) orBrokenPillar() TargetExpression {
+	if !e.needsCachedPillar() {
+		return e
+	}
+	return TargetExpression{Type: "compound", Text: append(e.minionDataMatchTerms(), "or", pillarErrorsTerm)}
 }

@@ -22,7 +22,7 @@ type KeyStatus struct {
 	Denied bool `json:"denied" cbor:"3,keyasint,omitempty"`
 	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it.
 	Blank bool `json:"blank" cbor:"4,keyasint,omitempty"`
-	// NoPillar is true if the master has the minion's grains, but not its pillar. salt-api doesn't report this.
+	// NoPillar is true if the master has the minion's grains, but no usable pillar. salt-api doesn't report this.
 	NoPillar bool `json:"no_pillar,omitempty" cbor:"5,keyasint,omitempty"`
 }
 

@@ -92,7 +92,7 @@ func (p *launchPayload) commandTemplate() string {
 	}
 
 	// The job's target uses grains or pillar, so start the wrapper only if the minion's own data matches.
-	reportMismatch := "/bin/sh -c " + shellQuote(unmatchedScript)
+	reportMismatch := func(reason string) string { return "/bin/sh -c " + shellQuote(declineScript(reason)) }
 	return jinjaIfMinionMatches(p.matchTerms, start, reportMismatch)
 }
 

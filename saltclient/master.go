@@ -68,6 +68,8 @@ type MatchResult struct {
 	// NoPillar lists all minions with [KeyStatus.NoPillar], if the expression is about pillar. Through salt-api, it
 	// includes those whose pillar is empty.
 	NoPillar []string
+	// Expanded holds the terms of the expression with its nodegroups replaced, if it has any and the master can tell.
+	Expanded []string
 
 	isKeyless bool // see masterConnection.mayHaveLostKeys
 }

@@ -53,8 +53,8 @@ type Options struct {
 	// PingTimeout returns how long a machine may take to reply to a ping. It can only lengthen the wait before a run
 	// counts a machine as down. It may be nil.
 	PingTimeout func() time.Duration
-	// LastRun returns the machines that were part of the last run with the given targets, and those that were unmatched
-	// in it. If it is nil, a job has only the machines that the masters match.
+	// LastRun returns the machines that were part of the last run with the given targets. The second result is ignored.
+	// If it is nil, a job has only the machines that the masters match.
 	LastRun func(TargetExpression) (members, unmatched []string)
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
@@ -78,8 +78,10 @@ type Masters struct {
 	history     launchRoutingHistory
 	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
 	memberGroup singleflight.Group // the same for findMachines
-	// declined holds, for each expression, the minions without cached data that found that they don't match it.
-	declined targetMatchCache
+	// refusals holds, for each expression, the minions without usable data that said that they don't match it.
+	refusals targetMatchCache
+	// expansions holds the terms of each expression with nodegroups; see MatchResult.Expanded.
+	expansions targetMatchCache
 	// unlocated holds the names of the machines whose master is in doubt.
 	unlocated sync.Map
 }
@@ -130,6 +132,7 @@ func (m *Masters) checkHealth(ctx context.Context) {
 		c.recordHealthCheck(health, err)
 		if m.opts.Leads != nil && !m.opts.Leads() {
 			c.lastMatches.clear() // they would be outdated when this node leads again
+			m.expansions.clear()
 		}
 
 		state := c.state()
@@ -232,9 +235,14 @@ func (m *Masters) Resolve(
 		neededCount = needAllMachines
 	}
 
+	isHeld := func(id string) bool { return found.facts[id].decide() == held }
+	if neededCount != needAllMachines && slices.ContainsFunc(machines, func(id string) bool { return !isHeld(id) }) {
+		machines = slices.DeleteFunc(machines, isHeld) // they must not be picked
+	}
+
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
-		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, neededCount)
+		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found.keys, neededCount)
 		if err != nil {
 			return nil, err
 		}
@@ -249,6 +257,10 @@ func (m *Masters) Resolve(
 	resolved := make([]saltpeter.ResolvedMachine, len(machines))
 	for i, id := range machines {
 		resolved[i] = saltpeter.ResolvedMachine{Machine: id, Up: up[id]}
+		if f := found.facts[id]; isHeld(id) {
+			resolved[i].Hold = f.describeConflict(id)
+			resolved[i].IsSilent = f.minion == unknown
+		}
 	}
 	return resolved, nil
 }

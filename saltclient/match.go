@@ -19,7 +19,7 @@ import (
 // after the first answer, and uses each missing master's last answer to the same expression.
 //
 // Each connection caches these answers in lastMatches. An expression has no entry there if the master was not asked
-// yet. If it was asked but has never answered, the entry holds the machines of the last run, or nil without one.
+// yet. If it was asked but has never answered, the entry is nil.
 
 // matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
 // the data of all its minions.
@@ -30,9 +30,13 @@ const matchTimeout = 20 * time.Second
 type mergedTargetMatch struct {
 	all    []string                       // union of all matches, sorted
 	byConn map[*masterConnection][]string // matches of each master
-	// isRemembered is true for the masters whose matches are from an earlier answer.
-	isRemembered map[*masterConnection]bool
-	noPillar     map[*masterConnection][]string // see MatchResult
+	// answers holds the replies of the masters that have answered this time. The others' matches are remembered.
+	answers map[*masterConnection]MatchResult
+}
+
+// isComplete reports whether every master that understands the expression has answered.
+func (m mergedTargetMatch) isComplete() bool {
+	return len(m.answers) > 0 && len(m.answers) == len(m.byConn)
 }
 
 // minionsOnWorkingMasters returns the set of minions that matched on at least one working Salt master.
@@ -66,13 +70,18 @@ func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTa
 // matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
 func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
 	merged := mergedTargetMatch{
-		byConn:       make(map[*masterConnection][]string),
-		isRemembered: make(map[*masterConnection]bool),
-		noPillar:     make(map[*masterConnection][]string),
+		byConn:  make(map[*masterConnection][]string),
+		answers: make(map[*masterConnection]MatchResult),
 	}
 	useLastMatches := func(c *masterConnection) {
-		merged.byConn[c] = m.lastMatchedMinions(c, e)
-		merged.isRemembered[c] = true
+		last, wasAsked := c.lastMatches.lookup(key)
+		merged.byConn[c] = last
+		if !wasAsked {
+			c.lastMatches.store(key, nil)
+			m.opts.Logger.Warn(
+				"salt master never answered a target match: new machines that only it knows are missing from runs",
+				"master", c.getMaster().Name(), "targets", key)
+		}
 	}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -86,11 +95,20 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	}
 	failures = append(failures, skipped...)
 	for _, answer := range answers {
-		merged.byConn[answer.conn] = answer.value.Minions
-		merged.noPillar[answer.conn] = answer.value.NoPillar
 		if answer.value.isKeyless {
 			useLastMatches(answer.conn)
+			continue
 		}
+		merged.byConn[answer.conn] = answer.value.Minions
+		merged.answers[answer.conn] = answer.value
+	}
+	if hasNodegroup(e.minionDataMatchTerms()) && len(merged.answers) > 0 {
+		terms := merged.commonExpansion()
+		isMissing := func(r masterReply[MatchResult]) bool { return !rejectsExpression(r) }
+		if last, _ := m.expansions.lookup(key); slices.ContainsFunc(failures, isMissing) && !slices.Equal(terms, last) {
+			terms = nil // the missing master may define the groups differently
+		}
+		m.expansions.store(key, terms)
 	}
 
 	// Failures are tolerated only if at least one master has answered.
@@ -220,21 +238,34 @@ func selectMastersForMatch(
 	return toQuery, skipped, grace
 }
 
-// lastMatchedMinions returns the minions that a master last matched for e. If it has never answered this leader, it may
-// have matched any machine of the last run.
-func (m *Masters) lastMatchedMinions(c *masterConnection, e TargetExpression) []string {
-	last, cached := c.lastMatches.lookup(e.cacheKey())
-	if cached {
-		return last
+// commonExpansion returns the terms to which all masters expand the expression's nodegroups, or nil.
+func (m mergedTargetMatch) commonExpansion() (terms []string) {
+	for _, answer := range m.answers {
+		if len(answer.Expanded) == 0 || (terms != nil && !slices.Equal(terms, answer.Expanded)) {
+			return nil
+		}
+		terms = answer.Expanded
 	}
-	if m.opts.LastRun != nil {
-		last, _ = m.opts.LastRun(e)
+	return terms
+}
+
+// expand replaces e's nodegroups as its last match did, so that minions can check it.
+func (m *Masters) expand(e TargetExpression) TargetExpression {
+	if !hasNodegroup(e.minionDataMatchTerms()) {
+		return e
 	}
-	c.lastMatches.store(e.cacheKey(), last)
-	m.opts.Logger.Warn(
-		"salt master never answered a target match: new machines that only it knows are missing from runs",
-		"master", c.getMaster().Name(), "targets", e.cacheKey())
-	return last
+	if terms, _ := m.expansions.lookup(e.cacheKey()); terms != nil {
+		return TargetExpression{Type: "compound", Text: terms}
+	}
+	return e
+}
+
+// withExpandedTargets returns the job as its minions should check it.
+func (m *Masters) withExpandedTargets(job *saltpeter.Job) *saltpeter.Job {
+	expanded, e := *job, m.expand(jobTargetExpression(job))
+	expanded.TargetType = e.Type
+	expanded.Targets = e.Text
+	return &expanded
 }
 
 // resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That

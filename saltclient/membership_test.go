@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,9 +23,10 @@ import (
 type site struct {
 	*salttest.Fleet
 	*saltclient.Masters
-	t                  *testing.T
-	masters            []saltclient.Master
-	members, unmatched []string // of the last run
+	t       *testing.T
+	masters []saltclient.Master
+	members []string // of the last run
+	lastID  atomic.Int64
 }
 
 func newSite(t *testing.T, members ...string) *site {
@@ -33,19 +35,30 @@ func newSite(t *testing.T, members ...string) *site {
 		s.UpdateMinion(id, func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
 	}
 	s.masters = []saltclient.Master{s.NewMaster("one"), s.NewMaster("two")}
-	s.Masters = saltclient.NewMasters(saltclient.Options{
-		Masters: func() []saltclient.Master { return s.masters },
-		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.members, s.unmatched },
-		Publication: func(*saltpeter.Launch, *saltpeter.Job, time.Duration) (*saltclient.Publication, error) {
-			return &saltclient.Publication{Function: "cmd.run_all"}, nil
-		},
-		Logger: slog.New(slog.DiscardHandler),
-	})
+	s.replaceLeader()
 	return s
 }
 
+func (s *site) nextID([]string) saltpeter.LaunchID { return saltpeter.LaunchID(1000 + s.lastID.Add(1)) }
+
+func (s *site) replaceLeader() {
+	builder := saltclient.PublicationBuilder{
+		Cluster:  "c",
+		Identity: func() string { return saltpeter.IdentityToken },
+		URLs:     func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
+	}
+	s.Masters = saltclient.NewMasters(saltclient.Options{
+		Masters:     func() []saltclient.Master { return s.masters },
+		LastRun:     func(saltclient.TargetExpression) (_, _ []string) { return s.members, nil },
+		Publication: builder.Publication,
+		QuestionID:  s.nextID,
+		Logger:      slog.New(slog.DiscardHandler),
+	})
+}
+
 func compoundJob(targets string) *saltpeter.Job {
-	return &saltpeter.Job{TargetType: "compound", Targets: []string{targets}, Command: "true"}
+	return &saltpeter.Job{TargetType: "compound", Targets: []string{targets}, Command: "true", WrapperPath: "/w"}
 }
 
 func (s *site) assertMachines(targets, want string) {
@@ -84,7 +97,7 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 		{"excluded by its ID", "G@role:db and not db2", newcomer, salttest.Minion{UncachedOn: both}, "db1"},
 		{"included by its ID", "G@role:db or db*", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
 		{"another master has data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both[:1]}, "db1"},
-		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1]}, "db1 db2"},
+		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1], Down: true}, "db1 db2"},
 		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"newcomer without pillar", "db1 or I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"silent without pillar", "not I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar, Down: true}, "db1 web"},
@@ -104,7 +117,13 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 						s.members = append(s.members, "db2")
 					}
 
-					s.UpdateMinion("db2", func(m *salttest.Minion) { *m = test.db2 })
+					s.UpdateMinion("db2", func(m *salttest.Minion) {
+						*m = test.db2
+						if len(m.UncachedOn) == 2 || m.KeyStatus.NoPillar {
+							m.Grains = map[string]string{"role": "db"}
+							m.Pillar = map[string]string{"a": "b"}
+						}
+					})
 
 					s.assertMachines(test.targets, test.want)
 				})
@@ -118,16 +137,22 @@ func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {
 		s := newSite(t, "db1")
 		both := []string{"one", "two"}
 		s.UpdateMinion("web", func(m *salttest.Minion) { m.UncachedOn = both })
-		s.UpdateMinion("db2", func(m *salttest.Minion) { *m = salttest.Minion{UncachedOn: both, Down: true} })
-		s.assertMachines("G@role:db", "db1 web")
-		start := time.Now()
-
-		for _, s.unmatched = range [][]string{{"web"}, nil} {
-			s.assertMachines("G@role:db", "db1")
+		for i := range 12_000 {
+			s.UpdateMinion(fmt.Sprint("m", i), func(m *salttest.Minion) {
+				if isDeadKey := i < 2000; isDeadKey {
+					*m = salttest.Minion{UncachedOn: both, Down: true}
+				}
+			})
 		}
+		s.assertMachines("G@role:db", "db1 db2")
+		master := s.masters[0].(*salttest.FakeMaster)
+		start, pings := time.Now(), master.CallCount("ping")
 
-		if waited := time.Since(start); waited > 0 {
-			t.Errorf("later runs waited for %s", waited)
+		s.assertMachines("G@role:db", "db1 db2")
+
+		calls := master.CallCount("standings") + master.CallCount("ping") - pings
+		if waited := time.Since(start); waited > 0 || calls > 0 {
+			t.Errorf("later runs waited for %s, and made %d lookups and pings", waited, calls)
 		}
 	})
 }
@@ -207,7 +232,7 @@ func TestMinionIsReachedAfterEachFailover(t *testing.T) {
 		s := newSite(t)
 		s.masters = append(s.masters, s.NewMaster("three"))
 		go s.Run(t.Context())
-		job := &saltpeter.Job{TargetType: "glob", Targets: []string{"db*"}, Command: "true"}
+		job := &saltpeter.Job{TargetType: "glob", Targets: []string{"db*"}, Command: "true", WrapperPath: "/w"}
 		launch := &saltpeter.Launch{Machines: []string{"db1", "db2"}}
 		countPublishesUntilStart := func() (count int) {
 			for launch.ID++; len(s.Executions(launch.ID)) < 2 && count < 9; count++ {

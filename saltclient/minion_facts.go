@@ -3,78 +3,163 @@ package saltclient
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
 
-// minionFacts is what the masters know about one minion.
-type minionFacts struct {
-	accepted  int // the number of masters that have accepted its key
-	uncached  int // the number of those that lack the data to match it against the expression
-	isPending bool
+// withUsableData returns an expression for the minions whose data a master can match against e. Some versions of Salt
+// match a minion without data with any term about grains, and some with none. No minion has the ID "/".
+func (e TargetExpression) withUsableData() TargetExpression {
+	text := "G@id:* and not G@id:/"
+	if e.needsCachedPillar() {
+		text += " and not " + pillarErrorsTerm
+	}
+	return TargetExpression{Type: "compound", Text: []string{text}}
 }
 
-// lookUpMinions asks the working masters about minions. isAnyDown is true if there is another master, which may know
-// more. An error means that a working master didn't answer.
-func (m *Masters) lookUpMinions(
-	ctx context.Context, e TargetExpression, minions []string,
-) (facts map[string]minionFacts, isAnyDown bool, err error) {
+// gatherFacts returns what is known about the members of e and the machines that might join, given its
+// matches. byID holds the machines whose IDs allow a match. A lookup that fails leaves its facts unknown.
+func (m *Masters) gatherFacts(
+	ctx context.Context, e TargetExpression, found mergedTargetMatch,
+) (facts map[string]machineFacts, byID mergedTargetMatch) {
+	expanded := m.expand(e)
+	usesData := slices.ContainsFunc(expanded.minionDataMatchTerms(), isDataTerm)
+	usesPillar := expanded.needsCachedPillar()
+	facts = make(map[string]machineFacts, len(found.all))
+	update := func(machines []string, change func(*machineFacts)) {
+		for _, machine := range machines {
+			f := facts[machine]
+			f.usesPillar = usesPillar
+			change(&f)
+			facts[machine] = f
+		}
+	}
+
+	byID = found
+	settled := found
+	var usable mergedTargetMatch
+	if usesData {
+		byID, settled, usable = m.matchWithoutData(ctx, expanded)
+		for machine, v := range findCacheVerdicts(found, byID, usable) {
+			facts[machine] = machineFacts{cache: v, usesPillar: usesPillar}
+		}
+	}
+	members, _ := m.opts.LastRun(e)
+	update(members, func(f *machineFacts) { f.isMember = true })
+	update(settled.all, func(f *machineFacts) { f.id = yes })
+
+	// Only the members that have disappeared need their keys looked up.
+	missing := machinesExcept(machinesExcept(members, byID.all), found.all)
+	acceptedOn, gone := m.lookUpKeys(ctx, missing)
+	update(gone, func(f *machineFacts) { f.isKeyGone = true })
+	update(machinesAmong(gone, e.listedNames()), func(f *machineFacts) { f.isListed = true })
+	for c, accepted := range acceptedOn {
+		if _, hasAnswered := byID.answers[c]; hasAnswered || byID.isComplete() {
+			update(accepted, func(f *machineFacts) { f.id = no })
+		}
+	}
+
+	m.addMinionAnswers(ctx, expanded, facts)
+	// If a minion's own master lacks its data, another master's no may be from long ago.
+	disputed := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return facts[id].minion != yes })
+	for c, answer := range usable.answers {
+		usesOtherMaster := func(id string) bool { return m.history.preferredMaster(id) != c.getMaster().Name() }
+		own := slices.DeleteFunc(slices.Clone(disputed), usesOtherMaster)
+		withData := machinesExcept(machinesAmong(own, answer.Minions), answer.NoPillar)
+		update(machinesExcept(own, withData), func(f *machineFacts) { f.cache = unknown })
+	}
+	return facts, byID
+}
+
+// matchWithoutData returns the minions that e matches with some data, those that it matches with any data, and those
+// whose data is usable.
+func (m *Masters) matchWithoutData(ctx context.Context, e TargetExpression) (some, always, usable mergedTargetMatch) {
+	var wg sync.WaitGroup
+	wg.Go(func() { some, _ = m.matchTarget(ctx, e.withoutDataTerms(bestCase)) })
+	wg.Go(func() { usable, _ = m.matchTarget(ctx, e.withUsableData()) })
+	// Without an alternative, every match depends on the data.
+	if terms := e.minionDataMatchTerms(); slices.Contains(terms, "or") || slices.Contains(terms, "(") {
+		always, _ = m.matchTarget(ctx, e.withoutDataTerms(worstCase))
+	}
+	wg.Wait()
+	return some, always, usable
+}
+
+// findCacheVerdicts combines the masters' caches. A yes from any usable data wins. A match that can't be checked, as
+// from a master that is slow or failing, is no yes, but cancels a no.
+func findCacheVerdicts(found, byID, usable mergedTargetMatch) map[string]verdict {
+	var withoutData, withData, unchecked, matched []string
+	for c, matches := range found.byConn {
+		_, isCurrent := found.answers[c]
+		answer, isChecked := usable.answers[c]
+		if !isCurrent || !isChecked {
+			unchecked = append(unchecked, matches...)
+			continue
+		}
+		known := machinesExcept(answer.Minions, answer.NoPillar)
+		withoutData = append(withoutData, byID.byConn[c]...)
+		withData = append(withData, known...)
+		matched = append(matched, machinesAmong(matches, known)...)
+	}
+
+	verdicts := make(map[string]verdict)
+	set := func(machines []string, v verdict) {
+		for _, machine := range machines {
+			verdicts[machine] = v
+		}
+	}
+	set(withoutData, unknown)
+	set(withData, no)
+	set(unchecked, unknown)
+	set(matched, yes)
+	return verdicts
+}
+
+// lookUpKeys returns which of the minions each master has accepted, and those whose keys every master reports as
+// neither accepted nor pending.
+func (m *Masters) lookUpKeys(
+	ctx context.Context, minions []string,
+) (acceptedOn map[*masterConnection][]string, gone []string) {
 	if len(minions) == 0 {
-		return nil, false, nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
-	usesData, usesPillar := e.usesTermTypes("GPIJS"), e.usesTermTypes("IJ")
 
-	facts = make(map[string]minionFacts)
+	acceptedOn = make(map[*masterConnection][]string)
+	gone = minions
 	var mu sync.Mutex // guards the results
 	m.forEachConnection(func(c *masterConnection) {
-		accepted, statuses, masterErr := c.lookUpMinions(ctx, minions)
+		accepted, absent := c.lookUpKeys(ctx, minions)
 		mu.Lock()
 		defer mu.Unlock()
-		if errors.Is(masterErr, errMasterDown) {
-			isAnyDown = true
-		} else {
-			err = errors.Join(err, masterErr)
-		}
-		for _, id := range accepted {
-			f := facts[id]
-			f.accepted++
-			if (statuses[id].Blank && usesData) || (statuses[id].NoPillar && usesPillar) {
-				f.uncached++
-			}
-			facts[id] = f
-		}
-		for id, status := range statuses {
-			f := facts[id]
-			f.isPending = f.isPending || status.Pending
-			facts[id] = f
-		}
+		acceptedOn[c] = accepted
+		gone = machinesAmong(gone, absent)
 	})
-	return facts, isAnyDown, err
+	return acceptedOn, gone
 }
 
-// errMasterDown means that a master is failing, or counts as down because it has no keys.
-var errMasterDown = errors.New("salt master is down")
-
-func (c *masterConnection) lookUpMinions(
-	ctx context.Context, minions []string,
-) (accepted []string, statuses map[string]KeyStatus, err error) {
+// lookUpKeys returns no minions if the master can't tell.
+func (c *masterConnection) lookUpKeys(ctx context.Context, minions []string) (accepted, absent []string) {
 	if !c.isWorking() {
-		return nil, nil, errMasterDown
+		return nil, nil
 	}
 	// The statuses come first, so that a key that is accepted in between is seen by one of the two calls.
+	var statuses map[string]KeyStatus
 	if reader, ok := c.getMaster().(keyStatusReader); ok {
+		var err error
 		statuses, err = reader.Standings(ctx, minions)
 		if err != nil && !errors.Is(err, ErrDenied) { // salt-api works without that permission
-			return nil, nil, err
+			return nil, nil
 		}
 	}
 	keys, err := c.resolveTarget(ctx, TargetExpression{Type: "list", Text: minions})
-	if err == nil && len(keys.Minions) == 0 && c.mayHaveLostKeys(ctx) {
-		return nil, statuses, errMasterDown
+	if err != nil || (len(keys.Minions) == 0 && c.mayHaveLostKeys(ctx)) {
+		return nil, nil
 	}
-	return keys.Minions, statuses, err
+	isPending := func(id string) bool { return statuses[id].Pending }
+	return keys.Minions, slices.DeleteFunc(machinesExcept(minions, keys.Minions), isPending)
 }
 
 // keylessMasterGrace is how long a master without any accepted key counts as down. It may have been reinstalled.

@@ -28,6 +28,9 @@ const (
 	unmatchedPrefix = "its own data does not match the targets"
 	unmatchedText   = unmatchedPrefix +
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
+	// brokenPillarText replaces unmatchedText if the minion can't tell. Its machine then stays in the job.
+	brokenPillarText = "its pillar has errors, so the targets cannot be checked: " +
+		"repair it, then salt MINION saltutil.refresh_pillar"
 )
 
 // isTargetMismatch reports whether the minion declined the job because its own data does not match the target.
@@ -38,16 +41,17 @@ func (r *Return) isTargetMismatch() bool {
 	return fromScript || fromModule
 }
 
-// unmatchedScript is the shell script that a minion runs instead of the job's command if the minion doesn't match the
-// job's targets.
-var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
+// declineScript returns the shell script that a minion runs instead of the job's command.
+func declineScript(text string) string { return fmt.Sprintf(`echo "%s"; exit %d`, text, unmatchedCode) }
 
 // minionDataMatchTerms converts the expression to a list of terms in Salt's compound syntax, such as "G@os:Debian". It
 // returns nil for globs, lists and other expressions that match only on the minion ID.
 func (e TargetExpression) minionDataMatchTerms() []string {
-	// For these types, Text[0] is the whole expression.
 	switch e.Type {
 	case "compound":
+		if len(e.Text) > 1 {
+			return slices.Clone(e.Text)
+		}
 		return strings.Fields(e.Text[0])
 	case "grain", "grain_pcre", "pillar", "pillar_pcre", "ipcidr", "nodegroup":
 		prefix := compoundPrefixes[e.Type] // such as "G@"
@@ -75,10 +79,14 @@ func hasNodegroup(terms []string) bool {
 	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
 
-// jinjaIfMinionMatches returns a Jinja if/else template that tests a minion against the given terms, such as
-// "G@os:Debian". The last two arguments are the texts of the two branches.
-func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
-	return "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch + "{% else %}" + ifMismatch + "{% endif %}"
+// jinjaIfMinionMatches returns a Jinja template that tests a minion against the given terms, such as "G@os:Debian".
+// decline returns the text for a minion that doesn't match, given the reason.
+func jinjaIfMinionMatches(terms []string, ifMatch string, decline func(reason string) string) string {
+	template := "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch
+	if hasPillarTerm(terms) {
+		template += "{% elif " + jinjaMatchCondition([]string{pillarErrorsTerm}) + " %}" + decline(brokenPillarText)
+	}
+	return template + "{% else %}" + decline(unmatchedText) + "{% endif %}"
 }
 
 // jinjaVerbatim returns a Jinja template whose output is exactly the given text. Any Jinja syntax in the text is not

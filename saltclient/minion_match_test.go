@@ -13,7 +13,7 @@ import (
 )
 
 // For every target type that depends on minion data, a matching minion runs the real command and any other minion runs
-// unmatchedScript. Special characters in the target must not affect this.
+// declineScript. Special characters in the target must not affect this.
 func TestCommandsCheckMinionData(t *testing.T) {
 	command, cwd := "echo '{{ 1 }}' \"%}\" \\n\nü😀 ", "/srv/{{ x }}"
 	var templates []string
@@ -65,20 +65,20 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		direct := rendered[i+1]
 		dir := rendered[i+2]
 		if !slices.Contains(launchCmd[0].Argv, "m1") ||
-			!slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
-			t.Errorf("%s: argv = %q if matched, %q if not, want the wrapper, else unmatchedScript",
+			!slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", declineScript(unmatchedText)}) {
+			t.Errorf("%s: argv = %q if matched, %q if not, want the wrapper, else declineScript",
 				templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
 		}
-		if direct[0].Text != command || direct[1].Text != unmatchedScript || dir[0].Text != cwd {
-			t.Errorf("%s: runs %q in %q, or %q if unmatched, want the job's command, else unmatchedScript",
+		if direct[0].Text != command || direct[1].Text != declineScript(unmatchedText) || dir[0].Text != cwd {
+			t.Errorf("%s: runs %q in %q, or %q if unmatched, want the job's command, else declineScript",
 				templates[i+1], direct[0].Text, dir[0].Text, direct[1].Text)
 		}
 	}
 }
 
-// The result of unmatchedScript must be recognized as a declined job, unlike another command with the same exit code.
+// The result of declineScript must be recognized as a declined job, unlike another command with the same exit code.
 func TestUnmatchedReturnIsDeclined(t *testing.T) {
-	out, err := exec.Command("/bin/sh", "-c", unmatchedScript).Output()
+	out, err := exec.Command("/bin/sh", "-c", declineScript(unmatchedText)).Output()
 	code := err.(*exec.ExitError).ExitCode()
 	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toWrapperlessResult(""); !got.Declined ||
 		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {

@@ -73,8 +73,8 @@ func (m *Masters) pingAndRecordMissedReplies(
 
 // findUpMachines pings the given machines, and returns the set of those that are considered up.
 //
-// The target argument is the job's target expression, and the found argument holds its matches. neededCount is how many
-// machines the job needs, or needAllMachines.
+// The target argument is the job's target expression, and found says which masters know each machine. neededCount is
+// how many machines the job needs, or needAllMachines.
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, target TargetExpression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {
@@ -102,12 +102,16 @@ func (m *Masters) findUpMachines(
 	if hasDeadline && time.Until(deadline) <= 0 {
 		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
+	if len(answered) < neededCount {
+		answered = append(answered, m.askUnconfirmed(ctx, target, machinesExcept(machines, answered))...)
+	}
 	up := sets.Of(answered)
 	hasWorkingMaster := found.minionsOnWorkingMasters()
 
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
+	mustConfirm := opts.filter.dependsOnMinionData()
 	for _, id := range machines {
-		if m.history.wrapperSeenSince(id, start.Add(-pingIdleTimeout)) {
+		if !mustConfirm && m.history.wrapperSeenSince(id, start.Add(-pingIdleTimeout)) {
 			up[id] = true
 		}
 	}

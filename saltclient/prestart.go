@@ -104,16 +104,29 @@ func (m *Masters) Judged(job *saltpeter.Job) bool {
 // Judge pings the given machines and returns those that match the job's target. Each machine checks its own Salt grains
 // or pillar, and replies only if it matches. Judge implements scheduler.Prestarter.
 func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
+	return m.confirmMatch(ctx, jobTargetExpression(job), machines, func(string) {})
 }
 
 // JudgeEach is like Judge, but calls onConfirmed for each machine as it replies.
 func (m *Masters) JudgeEach(
 	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
 ) error {
-	opts := pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout, onReply: onConfirmed}
-	_, err := m.ping(ctx, machines, opts)
+	_, err := m.confirmMatch(ctx, jobTargetExpression(job), machines, onConfirmed)
 	return err
+}
+
+func (m *Masters) confirmMatch(
+	ctx context.Context, e TargetExpression, machines []string, onConfirmed func(machine string),
+) ([]string, error) {
+	confirmed, err := m.ping(ctx, machines, pingOptions{filter: e, idleTimeout: pingIdleTimeout, onReply: onConfirmed})
+	if err != nil {
+		return nil, err
+	}
+	for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed)) {
+		onConfirmed(machine)
+		confirmed = append(confirmed, machine)
+	}
+	return confirmed, nil
 }
 
 // Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the

@@ -24,10 +24,12 @@ func (m *Masters) Publish(
 	if launch.IsFollowUp {
 		return m.publishFollowUp(ctx, launch, *job, window)
 	}
-	p, err := m.opts.Publication(launch, job, window)
+	expanded := m.withExpandedTargets(job)
+	p, err := m.opts.Publication(launch, expanded, window)
 	if err != nil {
 		return err
 	}
+	p.Target = jobTargetExpression(expanded)
 	p.ID = launch.ID
 	isRepeat := m.history.recordAttempt(launch)
 	return m.publishToAllMachines(ctx, p, launch, job, isRepeat)
@@ -44,6 +46,7 @@ func (m *Masters) publishFollowUp(
 	if err != nil {
 		return err
 	}
+	p.Target = jobTargetExpression(&job)
 	p.ID = m.opts.QuestionID(launch.Machines) // a minion ignores a job ID that it has seen
 	p.payload = nil                           // each master's bundle would have another ID
 	m.history.recordAttempt(launch)
@@ -61,7 +64,7 @@ func (m *Masters) publishToAllMachines(
 		return errNoMaster
 	}
 
-	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, job, machines) }
+	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, p.Target, machines) }
 	send := func(c *masterConnection, _ int, group recipientGroup) ([]string, error) {
 		return m.publishToGroup(ctx, c, *p, group)
 	}
@@ -101,12 +104,12 @@ func newUnreachedError(machines []string, errs []error) error {
 
 // splitIntoRecipientGroups splits the machines of a launch into groups. Each group can be reached by publishing one
 // Salt job.
-func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
+func splitIntoRecipientGroups(launch *saltpeter.Launch, target TargetExpression, machines []string) []recipientGroup {
 	// A large launch for all of the job's machines needs only one publish, to the job's own target expression. The
 	// expression may match extra machines by now. That is harmless, because they get no permission to run the command.
-	target := jobTargetExpression(job)
+	// But a master publishes nothing to grains or pillar that its cache has lost.
 	isLarge := len(machines) > maxMachinesPerListTarget
-	if isLarge && launch.AllMatched && target.isSentToMinionsUnexpanded() {
+	if isLarge && launch.AllMatched && target.isSentToMinionsUnexpanded() && !target.dependsOnMinionData() {
 		return []recipientGroup{{target: target, machines: machines}}
 	}
 

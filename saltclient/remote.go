@@ -35,7 +35,9 @@ func (r *RemoteMaster) Name() string { return r.Node }
 // Resolve implements Master.
 func (r *RemoteMaster) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindResolve, Target: e})
-	return MatchResult{Minions: resp.Minions, Missing: resp.Missing, NoPillar: resp.NoPillar}, err
+	return MatchResult{
+		Minions: resp.Minions, Missing: resp.Missing, NoPillar: resp.NoPillar, Expanded: resp.Expanded,
+	}, err
 }
 
 // Publish implements Master.

@@ -70,6 +70,7 @@ type remoteResponse struct {
 	KeyStatuses  map[string]KeyStatus `cbor:"10,keyasint,omitempty"`
 	Fingerprints *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
 	NoPillar     []string             `cbor:"12,keyasint,omitempty"`
+	Expanded     []string             `cbor:"13,keyasint,omitempty"`
 }
 
 // wireErrorClasses lists the errors that a response from another node can wrap. A response identifies its error by the

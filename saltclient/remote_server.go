@@ -47,6 +47,7 @@ func (req *remoteRequest) execute(
 		resp.Minions = matched.Minions
 		resp.Missing = matched.Missing
 		resp.NoPillar = matched.NoPillar
+		resp.Expanded = matched.Expanded
 	case kindPublish:
 		resp.Minions, err = req.publish(ctx, master, newestTerm)
 	case kindPing:

@@ -65,15 +65,15 @@ func encodePowerShellScript(script string) string {
 
 // targetMismatchCommandLine returns a command line, in the given shell's syntax, that reports "this minion does not
 // match the target". A minion runs it instead of the job's command if its grains or pillar don't match.
-func targetMismatchCommandLine(shell string) string {
+func targetMismatchCommandLine(shell, reason string) string {
 	switch shell {
 	case saltpeter.ShellCmd:
 		// In cmd, a semicolon doesn't separate commands, and echo prints quotes.
-		return fmt.Sprintf("echo %s& exit %d", unmatchedText, unmatchedCode)
+		return fmt.Sprintf("echo %s& exit %d", reason, unmatchedCode)
 	case saltpeter.ShellPowerShell, saltpeter.ShellPwsh:
-		return shellCommandLine(shell, fmt.Sprintf("Write-Output '%s'; exit %d", unmatchedText, unmatchedCode))
+		return shellCommandLine(shell, fmt.Sprintf("Write-Output '%s'; exit %d", reason, unmatchedCode))
 	default:
-		return unmatchedScript
+		return declineScript(reason)
 	}
 }
 

@@ -81,13 +81,10 @@ func (m *Masters) checkKeysAccepted(ctx context.Context, target TargetExpression
 
 // findDeparted returns an explanation for each of the machines that has left a job, because its key is gone.
 func (m *Masters) findDeparted(ctx context.Context, target TargetExpression, machines []string) map[string]string {
-	machines = machinesExcept(machines, target.listedNames())
 	departed := make(map[string]string)
-	facts, isAnyDown, err := m.lookUpMinions(ctx, target, machines)
-	for _, id := range machines {
-		if err == nil && !isAnyDown && facts[id].accepted == 0 && !facts[id].isPending {
-			departed[id] = "no Salt master has its key any more"
-		}
+	_, gone := m.lookUpKeys(ctx, machinesExcept(machines, target.listedNames()))
+	for _, id := range gone {
+		departed[id] = "no Salt master has its key any more"
 	}
 	return departed
 }

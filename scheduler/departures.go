@@ -5,17 +5,8 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
-
-// departureRecorder is implemented by a [ReplicatedState] that ends the failures of machines which have left a job.
-type departureRecorder interface {
-	// FailedMachines returns the machines whose departure the run should record.
-	FailedMachines(run *saltpeter.Run) []string
-	// SetTargetsAfterDepartures is like SetTargets, but machines may be empty. left must not be.
-	SetTargetsAfterDepartures(
-		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, left []string,
-	) error
-}
 
 // departedMachinesError is returned by a launcher if machines have left their job since its run began.
 type departedMachinesError interface {
@@ -29,7 +20,7 @@ type departedMachinesError interface {
 func (r *runController) findDepartedMachines(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) []string {
-	recorder, ok := r.leader.state.(departureRecorder)
+	recorder, ok := r.leader.state.(optional.DepartureRecorder)
 	if !ok || len(run.Machines) == 0 {
 		return nil
 	}

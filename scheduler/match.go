@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // A run begins by finding the machines that its job's target expression matches. The launcher (usually Salt) knows the
@@ -114,7 +116,11 @@ func (r *runController) fallbackMachinesFromLastRun(
 	const firstIndex = 0
 	view.TargetsOf(last.Num, firstIndex, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Unmatched {
-			matched = append(matched, saltpeter.ResolvedMachine{Machine: t.Machine, Up: true})
+			m := saltpeter.ResolvedMachine{Machine: t.Machine, Up: true, IsSilent: t.State == saltpeter.Unreachable}
+			if strings.HasPrefix(t.Text, optional.HoldPrefix) {
+				m.Hold = t.Text
+			}
+			matched = append(matched, m)
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}
 		return true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -38,11 +39,6 @@ const (
 type matchQuestion struct {
 	connections uint64 // the value of targetPrefetcher.connections
 	at          time.Time
-}
-
-// streamingJudge is a Prestarter that reports each confirmation as it arrives, so a silent minion holds up no other.
-type streamingJudge interface {
-	JudgeEach(ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string)) error
 }
 
 // standbyConnection records when a machine's newest standby wrapper connected.
@@ -136,7 +132,7 @@ func (p *targetPrefetcher) askMachinesLocked(
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	if streamer, ok := prestarter.(streamingJudge); ok {
+	if streamer, ok := prestarter.(optional.StreamingJudge); ok {
 		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
 	}
 	confirmed, err := prestarter.Judge(ctx, job, machines)

@@ -45,8 +45,10 @@ type runController struct {
 	// when the run changes.
 	ends *inbox[saltpeter.TargetEnd]
 
-	errorDelay        time.Duration         // current backoff after a failed step
-	resolveFailures   int                   // consecutive failures to resolve the targets
+	errorDelay      time.Duration                        // current backoff after a failed step
+	resolveFailures int                                  // consecutive failures to resolve the targets
+	holds           map[string]saltpeter.ResolvedMachine // until their targets have ended
+
 	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
 	batches           []*watchedLaunchBatch // batches that are watched for silence
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
@@ -122,6 +124,10 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 			return stepAgain, r.checkTargetsWereSet(err) // also checks proposals that end the run
 		}
 		return stepIdle, nil
+	}
+
+	if len(r.holds) > 0 {
+		return stepAgain, r.endHeldTargets(ctx, view)
 	}
 
 	// Take over any targets that an earlier leader launched.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -89,7 +90,14 @@ func (r *runController) commitTargets(
 	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
 	r.watchingInherited = true
 
-	if len(left) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
+	r.holds = make(map[string]saltpeter.ResolvedMachine)
+	for _, m := range machines {
+		if m.Hold != "" {
+			r.holds[m.Machine] = m
+		}
+	}
+
+	if len(left)+len(r.holds) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
 		if launch != nil {
 			r.startPublishing(ctx, launch, job)
@@ -99,7 +107,7 @@ func (r *runController) commitTargets(
 
 	var err error
 	if len(left) > 0 {
-		err = r.leader.state.(departureRecorder).SetTargetsAfterDepartures(ctx, r.num, machines, left)
+		err = r.leader.state.(optional.DepartureRecorder).SetTargetsAfterDepartures(ctx, r.num, machines, left)
 	} else {
 		err = r.leader.state.SetTargets(ctx, r.num, machines)
 	}
@@ -109,6 +117,28 @@ func (r *runController) commitTargets(
 		return nil
 	}
 	return r.checkTargetsWereSet(err)
+}
+
+// endHeldTargets ends the targets that must run nothing, before any launch.
+func (r *runController) endHeldTargets(ctx context.Context, view View) error {
+	var ends []saltpeter.TargetEnd
+	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
+		if m, isHeld := r.holds[t.Machine]; isHeld {
+			end := saltpeter.TargetEnd{
+				Target: t.Ref.Target, From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: m.Hold,
+			}
+			if m.IsSilent {
+				end.State = saltpeter.Unreachable
+			}
+			ends = append(ends, end)
+		}
+		return true
+	})
+	err := r.leader.state.EndTargets(ctx, r.num, ends)
+	if err == nil {
+		r.holds = nil
+	}
+	return err
 }
 
 // checkTargetsWereSet checks the outcome of a Raft proposal that sets the run's targets or ends the run. It returns an

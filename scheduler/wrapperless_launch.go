@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sets"
 )
 
@@ -67,12 +68,6 @@ type wrapperlessLaunch struct {
 	nextAssumeAt map[string]time.Duration     // earliest time to propose each machine's assumed result again
 }
 
-// machineLocator is implemented by launchers that have several ways to reach a machine.
-type machineLocator interface {
-	// Locate finds out which way reaches each machine now.
-	Locate(ctx context.Context, machines []string)
-}
-
 // maxLocationAge is how long a run relies on the result of Locate. A run with resources launches its machines in many
 // small steps, and must not ping all that wait at each of them.
 const maxLocationAge = 10 * time.Second
@@ -81,7 +76,7 @@ const maxLocationAge = 10 * time.Second
 // committed, because a leader that died in between would leave the machines lost.
 func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	view := r.leader.state.View()
-	locator, ok := r.leader.launcherFor(view.Settings()).(machineLocator)
+	locator, ok := r.leader.launcherFor(view.Settings()).(optional.MachineLocator)
 	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
 		return
 	}

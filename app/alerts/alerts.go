@@ -245,7 +245,7 @@ func (w *Watcher) detectProblems(ctx context.Context) []saltpeter.Alert {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
 	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
-	alerts := health.AlertsOf(sources.Gather(ctx, &status, hosts, view, w.Wall()).Check().Checks)
+	alerts := health.AlertsOf(sources.Gather(ctx, &status, hosts, view, w.Wall).Check().Checks)
 	for i := range alerts {
 		if !view.RulesActive(fsm.CodeRules8) {
 			alerts[i].Sources = nil

@@ -115,7 +115,7 @@ func (c *machineChecker) checkPing() bool {
 	mastersWithoutData := c.mastersWithKeyStatus(lacksCachedData)
 	if mastersWithoutData != "" && !c.hasCachedGrainsAndPillar() {
 		c.addProblem(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
-			"its grains and pillar are not cached on %s, so it receives every job that targets by them",
+			"its grains and pillar are not cached on %s, or have errors, so jobs must ask the minion itself",
 			mastersWithoutData)
 	}
 	return true
@@ -151,7 +151,7 @@ func (c *machineChecker) explainMissingPingReply() {
 func isPending(s saltclient.KeyStatus) bool       { return s.Pending }
 func isRejected(s saltclient.KeyStatus) bool      { return s.Rejected }
 func isDenied(s saltclient.KeyStatus) bool        { return s.Denied }
-func lacksCachedData(s saltclient.KeyStatus) bool { return s.Blank }
+func lacksCachedData(s saltclient.KeyStatus) bool { return s.Blank || s.NoPillar }
 
 // hasCachedGrainsAndPillar reports whether any Salt master that accepted the machine's key has cached the machine's
 // grains and pillar (the data by which jobs can select machines).

@@ -27,7 +27,8 @@ var brokenSaltVersions = map[string]string{
 func (f *findings) checkMasters(states []saltclient.MasterState) {
 	if len(states) == 0 {
 		f.addProblem(api.LevelFail, "launcher",
-			"start a node on a Salt master, set salt_api in saltpeter_config, "+
+			"start a node on a Salt master (it looks for master and master.d/*.conf in its salt_config, "+
+				"by default /etc/salt), set salt_api in saltpeter_config, "+
 				"or set launcher: local there to simulate the machines on this host",
 			"no node runs on a Salt master and no salt-api endpoint is configured: nothing can be started")
 		return
@@ -76,7 +77,8 @@ func explainUnresponsiveMinions(s *saltclient.MasterState) (reason, hint string)
 		return s.Name + " has a new key, and minions refuse a master whose key has changed", hint
 	}
 	return s.Name + " works, but none of its minions answers",
-		"is salt-minion running there? If it is, the master probably got a new key, which minions refuse: " + hint
+		"is salt-minion running there? salt-api also needs the master's job_cache. " +
+			"Otherwise, the master probably got a new key, which minions refuse: " + hint
 }
 
 // checkMasterHealth checks the version and settings of a master that responds.

@@ -2,12 +2,14 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -37,6 +39,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		return nil, nil // the cluster-wide checks report that there is no master
 	}
 
+	conflicts := make(chan []api.Check, 1)
+	go func() { conflicts <- d.findTargetConflicts(ctx, machines) }()
 	reach := d.checkReachability(ctx, machines)
 	selfCheckRequestedAt := d.Wall() // for estimating the clock skew of each machine
 
@@ -82,7 +86,34 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
 		wg.Go(func() { d.recordReach(ctx, id, m.Dialed, m.isOutOfService(wrapperPaths)) })
 	}
-	return f.Findings, nil
+	return append(f.Findings, <-conflicts...), nil
+}
+
+// findTargetConflicts warns of those machines that stay in a job against the masters' cache, once for each machine.
+func (d *Doctor) findTargetConflicts(ctx context.Context, machines []string) []api.Check {
+	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
+	defer cancel()
+	var f findings
+	unreported := sets.Of(machines)
+	isChecked := map[string]bool{}
+	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		e := saltclient.TargetExpression{Type: status.Job.TargetType, Text: status.Job.Targets}
+		if key := fmt.Sprint(e); d.Salt.Client.Judged(status.Job) && !isChecked[key] {
+			isChecked[key] = true
+			matches, _, _ := d.Salt.Client.MatchLikeRun(ctx, e) // other checks report a master's errors
+			for _, m := range matches {
+				if m.Conflict != "" && unreported[m.Machine] {
+					delete(unreported, m.Machine)
+					f.AddMachine(api.LevelWarn, "targets", m.Machine, noHint, "job %s: %s", status.Job.Name, m.Conflict)
+				}
+			}
+		}
+		return ctx.Err() == nil
+	})
+	if ctx.Err() != nil {
+		f.addProblem(api.LevelWarn, "targets", "see: spctl jobs targets JOB", "there was no time to check all jobs")
+	}
+	return f.Findings
 }
 
 // recordReach replaces the stored result of a machine's gateway check. Without a new result, the old one holds as long

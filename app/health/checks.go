@@ -56,7 +56,7 @@ type Sources struct {
 
 // Gather returns the facts for the status, the health and the alerts.
 func (s Sources) Gather(
-	ctx context.Context, status *api.Cluster, hosts map[string]HostReport, view *fsm.View, now time.Time,
+	ctx context.Context, status *api.Cluster, hosts map[string]HostReport, view *fsm.View, now func() time.Time,
 ) *Facts {
 	facts := &Facts{Status: status, Hosts: hosts}
 	if s.Masters != nil {
@@ -71,7 +71,9 @@ func (s Sources) Gather(
 	if s.SaltProblem != nil {
 		facts.SaltProblem = s.SaltProblem()
 	}
-	facts.FailingChannels = FailingChannels(view.Readers(), now)
+	if readers := view.Readers(); len(readers) > 0 {
+		facts.FailingChannels = FailingChannels(readers, now())
+	}
 	return facts
 }
 

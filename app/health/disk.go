@@ -187,7 +187,7 @@ func (g *DiskGuard) createReserveFile(size int64) {
 	}
 
 	if g.stat != nil {
-		size = 1 // a simulated disk must not fill the real one
+		size = min(size, 2<<20) // a simulated disk must not fill the real one
 	}
 	const defaultMode, offset = 0, 0
 	err = unix.Fallocate(int(f.Fd()), defaultMode, offset, size)

@@ -78,7 +78,7 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 // check makes the health checks on the results of Inspect.
 func (o *ClusterAdmin) check(ctx context.Context, status api.Cluster, hosts map[string]health.HostReport) api.Health {
 	sources := health.Sources{Masters: o.Masters, SaltProblem: o.SaltProblem, Retention: o.Retention}
-	facts := sources.Gather(ctx, &status, hosts, o.Roster.State.View(), o.Wall())
+	facts := sources.Gather(ctx, &status, hosts, o.Roster.State.View(), o.Wall)
 	facts.Duplicates = o.Membership.DuplicateClusters()
 	return facts.Check()
 }

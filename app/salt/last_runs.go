@@ -43,7 +43,7 @@ func (f *lastRunFinder) jobsWithTargets(view *fsm.View, key string) []string {
 
 // machines implements [saltclient.Options.LastRun]. It reads the newest run on all machines, and the later runs whose
 // failures are still open.
-func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, unmatched []string) {
+func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []string) {
 	view := f.state.View()
 	key := targetsKey(e.Type, e.Text)
 	definitionIfSameTargets := func(run *saltpeter.Run) *saltpeter.Job {
@@ -77,14 +77,12 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, unmatc
 			continue
 		}
 		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-			if t.State == saltpeter.Unmatched {
-				unmatched = append(unmatched, t.Machine)
-			} else if t.EndReason != saltpeter.ReasonNotMatched {
+			if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched {
 				members = append(members, t.Machine)
 			}
 			return true
 		})
 	}
 	slices.Sort(members)
-	return slices.Compact(members), unmatched
+	return slices.Compact(members), nil
 }

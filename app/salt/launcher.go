@@ -5,6 +5,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/launcher/local"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -84,6 +85,9 @@ type saltLauncher struct{ *saltclient.Masters }
 
 // The scheduler finds these optional interfaces by type assertion.
 var (
+	_ optional.MachineLocator     = saltLauncher{}
+	_ optional.StreamingJudge     = saltLauncher{}
+	_ scheduler.DirectLauncher    = saltLauncher{}
 	_ scheduler.BatchLauncher     = saltLauncher{}
 	_ scheduler.StreamingPinger   = saltLauncher{}
 	_ scheduler.LaunchErrorSource = saltLauncher{}

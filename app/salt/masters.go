@@ -28,9 +28,11 @@ func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 		return nil, nil
 	}
 
-	// A host has a master if it has the master's configuration file.
+	// A host has a master if it has one of the master's configuration files.
 	_, err := os.Stat(filepath.Join(n.SaltConfig, "master"))
+	included, _ := fs.Glob(os.DirFS(n.SaltConfig), "master.d/*.conf")
 	switch {
+	case len(included) > 0:
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err != nil:

@@ -125,7 +125,7 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 	// A machine is known if at least one master has accepted its key.
 	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
-			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0,
+			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, Conflict: match.Conflict,
 		})
 	}
 	return nil

@@ -201,7 +201,7 @@ func TestClusterStatusSaysHealthyBesideFailedChecks(t *testing.T) {
 		processEnv: processEnv{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
 		color:      "never",
 	}
-	cluster := api.Cluster{Healthy: true, FailedChecks: []api.Check{{Name: "channels"}}}
+	cluster := api.Cluster{Healthy: true, FailedChecks: []api.Check{{Check: "notify"}}}
 
 	c.showCluster(&cluster)
 

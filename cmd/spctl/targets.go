@@ -38,6 +38,11 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	}
 	c.stdout("%s\n", printable(targetSummary(t)))
 	warnings := slices.Clone(t.Failed) // errors of Salt masters that could not evaluate the expression
+	for i := range t.Machines {
+		if m := &t.Machines[i]; m.Conflict != "" {
+			warnings = append(warnings, m.Machine+": "+m.Conflict)
+		}
+	}
 	if t.Maintenance != "" {
 		warnings = append(warnings, "the job does not start now: "+t.Maintenance)
 	}

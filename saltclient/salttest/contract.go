@@ -35,6 +35,10 @@ type Subject struct {
 	// FailingJob returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. RejectedJob
 	// returns a job that Salt can't run. Either may be nil if the subject does not support it.
 	FailingJob, RejectedJob func() (function string, kwargs map[string]any)
+	// LoseCache and BreakCachedPillar change the master's copy of the data of Up[0], until the test ends. That minion
+	// has the grain role:web. OmitsUncached is as in [Fleet].
+	LoseCache, BreakCachedPillar func(t *testing.T)
+	OmitsUncached                bool
 	// Faults lists the ways to break the master. After each one, the suite waits until the master is healthy again.
 	Faults  []SubjectFault
 	Timeout time.Duration // how long to wait for an expected result
@@ -75,6 +79,8 @@ func RunContract(t *testing.T, setup Setup) {
 		{"Ping", checkPing},
 		{"PingMatched", checkPingWithFilter},
 		{"PingSilent", checkPingDownMinion},
+		{"LostCache", checkLostCache},
+		{"BrokenPillar", checkBrokenPillar},
 		{"Key", checkMinionKeyLookup},
 		{"Health", checkHealth},
 		{"SideBySide", checkConcurrentCalls},
@@ -111,6 +117,55 @@ func checkResolve(t *testing.T, s *Subject) {
 		!slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
 		t.Errorf("Resolve of a mixed list = %+v, %v, want one minion and two missing", got, err)
 	}
+}
+
+// matchesFirstMinion reports whether the master matches Up[0] with a compound expression.
+func (s *Subject) matchesFirstMinion(t *testing.T, text string) bool {
+	got, err := s.Master.Resolve(s.timeoutContext(t),
+		saltclient.TargetExpression{Type: "compound", Text: []string{text}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.Contains(got.Minions, s.Up[0])
+}
+
+// assertOwnMatch asks Up[0] whether its own data matches some terms.
+func (s *Subject) assertOwnMatch(t *testing.T, want string, terms ...string) {
+	p := &saltclient.Publication{
+		ID: nextLaunchID(), Target: listExpr(s.Up[0]), Function: "match.compound", Output: outputLimit,
+		Kwargs: map[string]any{"tgt": terms},
+	}
+	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.waitForReturns(t, p.ID, s.Up[0])[s.Up[0]]; !strings.EqualFold(got.Stdout, want) {
+		t.Errorf("the minion answers %q with %+v, want %s", terms, got, want)
+	}
+}
+
+func checkLostCache(t *testing.T, s *Subject) {
+	s.LoseCache(t)
+
+	if s.matchesFirstMinion(t, "G@id:* and not G@id:/") {
+		t.Error("the master seems to have the data")
+	}
+	if got := s.matchesFirstMinion(t, "G@role:web"); got == s.OmitsUncached {
+		t.Errorf("the master matches a minion without data: %t", got)
+	}
+	s.assertOwnMatch(t, "true", "G@role:web")
+	s.assertOwnMatch(t, "false", "not", "G@role:web")
+}
+
+func checkBrokenPillar(t *testing.T, s *Subject) {
+	const usable = "G@id:* and not G@id:/ and not I@_errors:*"
+	wasUsable := s.matchesFirstMinion(t, usable)
+
+	s.BreakCachedPillar(t)
+
+	if isUsable := s.matchesFirstMinion(t, usable); isUsable || !wasUsable {
+		t.Errorf("the cached pillar is usable: %t before the error, %t after", wasUsable, isUsable)
+	}
+	s.assertOwnMatch(t, "false", "I@_errors:*")
 }
 
 func checkTargetWithNoMatches(t *testing.T, s *Subject) {

@@ -134,8 +134,14 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	complete = true
+	isAccepted := func(id string) bool { return m.fleet.minions[id] != nil && !m.fleet.minions[id].NoKey }
+	if isCached, err := m.fleet.compileMatcher(ping.By, m.name); err == nil {
+		if !slices.ContainsFunc(ping.Minions, func(id string) bool { return isAccepted(id) && isCached(id) }) {
+			return nil, true // a master without a match publishes nothing
+		}
+	}
 	for _, id := range ping.Minions {
-		if !slices.Contains(m.fleet.acceptedIDs(), id) {
+		if !isAccepted(id) {
 			continue // a master does not wait for a minion without an accepted key
 		}
 

@@ -13,13 +13,16 @@ import (
 
 func TestFakeContract(t *testing.T) {
 	RunContract(t, func(t *testing.T, check func(*testing.T, *Subject)) {
-		synctest.Test(t, func(t *testing.T) { check(t, newFakeSubject()) })
+		for _, omitsUncached := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) { check(t, newFakeSubject(omitsUncached)) })
+		}
 	})
 }
 
-func newFakeSubject() *Subject {
+func newFakeSubject(omitsUncached bool) *Subject {
 	oddID := "Büro 1,'x'$(y)"
 	fleet := NewFleet("a1", "a2", oddID, "down")
+	fleet.OmitsUncached = omitsUncached
 	fleet.UpdateMinion("down", func(m *Minion) { m.Down = true })
 	fleet.UpdateMinion("a1", func(m *Minion) { m.Grains, m.Delay = map[string]string{"role": "web"}, time.Second })
 	fleet.UpdateMinion("a2", func(m *Minion) { m.Pillar = map[string]string{"tier": "front"} })
@@ -58,7 +61,13 @@ func newFakeSubject() *Subject {
 		},
 		CountedJob: func(saltpeter.LaunchID) (string, map[string]any) { return "count", nil },
 		Executions: func(_ *testing.T, id saltpeter.LaunchID) map[string]int { return fleet.Executions(id) },
-		FailingJob: jobNamed("fails"), RejectedJob: jobNamed("refused"),
+		LoseCache:  func(*testing.T) { fleet.UpdateMinion("a1", func(m *Minion) { m.UncachedOn = []string{"m1"} }) },
+		BreakCachedPillar: func(*testing.T) {
+			broken := Data{Pillar: map[string]string{"_errors": "x"}}
+			fleet.UpdateMinion("a1", func(m *Minion) { m.CachedOn = map[string]Data{"m1": broken} })
+		},
+		OmitsUncached: omitsUncached,
+		FailingJob:    jobNamed("fails"), RejectedJob: jobNamed("refused"),
 		Faults: []SubjectFault{
 			fault("dead", Fault{Err: saltclient.ErrUnreachable}), fault("hangs", Fault{Hang: true}),
 			fault("500 after 9 s", Fault{Delay: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown}),

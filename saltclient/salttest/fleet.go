@@ -14,6 +14,8 @@ import (
 	"encoding/pem"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,10 +40,15 @@ type Minion struct {
 	KeyStatus        saltclient.KeyStatus // reported by all masters
 	// UncachedOn lists the masters that have no cached grains or pillar for this minion.
 	UncachedOn []string
+	// CachedOn holds the masters' copies that differ from Grains and Pillar.
+	CachedOn map[string]Data
 
 	key        []byte
 	recentJobs []string // job IDs, oldest first
 }
+
+// Data is one copy of a minion's data. A pillar that failed to render has the key "_errors".
+type Data struct{ Grains, Pillar map[string]string }
 
 // Fleet is a set of simulated minions. It records the jobs that they have run.
 type Fleet struct {
@@ -51,7 +58,7 @@ type Fleet struct {
 
 	mu         sync.Mutex // guards the fields below
 	minions    map[string]*Minion
-	groups     map[string][]string // minion IDs by nodegroup
+	groups     map[string][]string // the terms of each nodegroup
 	execute    func(minion string, p *saltclient.Publication) saltclient.Return
 	executions map[saltpeter.LaunchID]map[string]int // how often each minion has run each job
 	// returns holds the minions' results, by master name and job ID. A minion sends its result to the first master from
@@ -114,9 +121,14 @@ func (f *Fleet) SetKey(id string, key []byte) { f.UpdateMinion(id, func(m *Minio
 
 // SetNodegroup defines a nodegroup, which is a named set of minions that targets can refer to.
 func (f *Fleet) SetNodegroup(name string, ids ...string) {
+	f.DefineNodegroup(name, "L@"+strings.Join(ids, ","))
+}
+
+// DefineNodegroup defines a nodegroup by a compound expression.
+func (f *Fleet) DefineNodegroup(name, expression string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.groups[name] = slices.Clone(ids)
+	f.groups[name] = strings.Fields(expression)
 }
 
 // OnExecute sets the function that simulates a job on a minion and produces its result. The function is called once per
@@ -187,7 +199,10 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		}
 		// A job can make the minion check a second expression. On a mismatch, ret is the minion's refusal.
 		ret, matched := f.checkMinionSideMatch(id, p)
-		if matched {
+		if terms, ok := p.Kwargs["tgt"].([]string); ok && p.Function == "match.compound" {
+			question := saltclient.TargetExpression{Type: "compound", Text: terms}
+			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, question))
+		} else if matched {
 			f.executions[p.ID][id]++
 			ret = f.execute(id, p)
 		}

@@ -23,6 +23,9 @@ func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResul
 		return out, err
 	}
 
+	if e.Type == "nodegroup" {
+		out.Expanded = fleet.groups[e.Text[0]]
+	}
 	known := fleet.acceptedIDs()
 	for _, id := range known {
 		if matches(id) {
@@ -78,7 +81,7 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 		if !ok {
 			return nil, fmt.Errorf("%w: unknown nodegroup %q", saltclient.ErrExpression, text)
 		}
-		return func(id string) bool { return slices.Contains(group, id) }, nil
+		return f.compileMatcher(saltclient.TargetExpression{Type: "compound", Text: group}, master)
 	case "grain", "pillar":
 		key, value, ok := strings.Cut(text, ":")
 		if !ok {
@@ -86,15 +89,19 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 		}
 		return func(id string) bool {
 			minion := f.minions[id]
-			data := minion.Grains
+			cached, differs := minion.CachedOn[master]
+			if !differs {
+				cached = Data{minion.Grains, minion.Pillar}
+			}
+			data := cached.Grains
 			if e.Type == "pillar" {
-				data = minion.Pillar
+				data = cached.Pillar
 			}
 
 			if slices.Contains(minion.UncachedOn, master) { // never true for noMaster
 				return !f.OmitsUncached
 			}
-			return data[key] == value || text == "id:*"
+			return data[key] == value || (value == "*" && data[key] != "") || text == "id:*"
 		}, nil
 	}
 	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)
@@ -119,6 +126,11 @@ func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression)
 var guardedCommandPattern = regexp.MustCompile(
 	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
+// brokenPillarPattern finds the message for a pillar with errors in such a template.
+var brokenPillarPattern = regexp.MustCompile(`{% elif .*?"I@_errors:\*".*?echo "(.*?)"`)
+
+func (m *Minion) hasPillarErrors() bool { return m.Pillar["_errors"] != "" }
+
 // checkMinionSideMatch simulates a minion that checks its own grains and pillar against a job's target expression. On a
 // mismatch, it returns false and the reply that the minion sends instead of running the job. If the job doesn't ask for
 // this check, the minion always matches.
@@ -140,6 +152,9 @@ func (f *Fleet) checkMinionSideMatch(
 		for literal := range strings.SplitSeq(quotedTerms, ", ") {
 			term, _ := strconv.Unquote(literal)
 			terms = append(terms, term)
+		}
+		if broken := brokenPillarPattern.FindStringSubmatch(command); broken != nil && f.minions[id].hasPillarErrors() {
+			message = broken[1]
 		}
 		unmatchedReturn.Stdout = message + "\n"
 		unmatchedReturn.Code, _ = strconv.Atoi(exitCode)

@@ -7,6 +7,7 @@ fetches its command from a Saltpeter node.
 """
 
 import os
+import re
 
 import salt.utils.platform
 from salt.exceptions import CommandExecutionError
@@ -38,6 +39,11 @@ def launch(
         salt web01 saltpeter.launch 20261123000000000001 UUID wss://10.0.0.5:8889 TOKEN PIN
     """
     if match and not __salt__["match.compound"](match):
+        if any(re.match("[IJ].?@", term) for term in match) and __salt__["match.compound"]("I@_errors:*"):
+            raise CommandExecutionError(
+                "its pillar has errors, so the targets cannot be checked: "
+                f"repair it, then salt {__opts__['id']} saltutil.refresh_pillar"
+            )
         raise CommandExecutionError(
             "its own data does not match the targets, what a Salt master remembers of it is old or missing: "
             f"salt {__opts__['id']} saltutil.refresh_pillar"

@@ -73,7 +73,25 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 		}
 		return salttest.SubjectFault{Name: name, Begin: onFirstMaster(begin), End: onFirstMaster(end)}
 	}
+	compilePillar := func() { _, _ = rig.Call(context.Background(), rig.Minions[0], "test.true") } // fills the cache
+	must := func(t *testing.T, err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	return &salttest.Subject{
+		OmitsUncached: rig.Version >= "3008",
+		LoseCache: func(t *testing.T) {
+			t.Cleanup(compilePillar)
+			must(t, rig.Masters[0].DeleteCachedData(up[0]))
+		},
+		BreakCachedPillar: func(t *testing.T) {
+			t.Cleanup(compilePillar)
+			file := filepath.Join(rig.Dir, "pillar", "rig.sls")
+			must(t, os.Rename(file, file+".away"))
+			compilePillar()
+			must(t, os.Rename(file+".away", file))
+		},
 		Master: master, Up: up, Down: down, Timeout: 20 * time.Second,
 		Matches: []salttest.Match{
 			{Expression: expression("pcre", "mn0[23]"), Minions: []string{"mn02", "mn03"}},

@@ -1,0 +1,143 @@
+package saltclient
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// newcomerWait is how long a match waits for a minion's ping. answerWait applies to members, and to the question.
+	newcomerWait = 2 * time.Second
+	answerWait   = 5 * time.Second
+	// A minion that was silent is not waited for during answerMemory, and is pinged again after questionPause.
+	answerMemory  = time.Hour
+	questionPause = time.Minute
+
+	// matchFunction is the Salt function with which a minion checks an expression against its own data.
+	matchFunction = "match.compound"
+)
+
+// addMinionAnswers asks the minions whose answers can change the decision.
+func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, facts map[string]machineFacts) {
+	var members, newcomers []string
+	for machine, f := range facts {
+		if f.needsAnswer() && f.isMember {
+			members = append(members, machine)
+		} else if f.needsAnswer() {
+			newcomers = append(newcomers, machine)
+		}
+	}
+	set := func(machines []string, v verdict) {
+		for _, machine := range machines {
+			f := facts[machine]
+			f.minion = v
+			facts[machine] = f
+		}
+	}
+
+	// A newcomer's no lasts, because a change of its data would fill the cache.
+	key := time.Now().Truncate(m.refusalPeriod()).String() + e.cacheKey()
+	refused, _ := m.refusals.lookup(key)
+	refused = machinesAmong(refused, newcomers)
+	var joining, refusing []string
+	var wg sync.WaitGroup
+	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), newcomerWait) })
+
+	staying, leaving := []string(nil), members // where no minion can say no, the cache is final
+	if m.canAsk(e) {
+		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), members, answerWait)
+	}
+	wg.Wait()
+	m.refusals.store(key, slices.Concat(refused, refusing))
+	set(slices.Concat(joining, staying), yes)
+	set(slices.Concat(refused, refusing, leaving), no)
+}
+
+// refusalPeriod is short if a master has minion_data_cache off, because nothing then shows that a role has changed.
+func (m *Masters) refusalPeriod() time.Duration {
+	hasNoCache := func(c *masterConnection) bool { return strings.Contains(c.state().Health.Notes, noDataCacheNote) }
+	if slices.ContainsFunc(m.lastListedConnections(), hasNoCache) {
+		return questionPause
+	}
+	return answerMemory
+}
+
+// canAsk reports whether minions can be sent e as a question. Through salt-api, that takes cmd.run_all, which sites
+// that launch through Saltpeter's Salt module may forbid.
+func (m *Masters) canAsk(e TargetExpression) bool {
+	isAPI := func(master Master) bool {
+		_, ok := master.(*API)
+		return ok
+	}
+	mayRunCommands := m.Gathers() || !slices.ContainsFunc(m.opts.Masters(), isAPI)
+	return e.termsCheckableByMinion() != nil && m.opts.QuestionID != nil && mayRunCommands
+}
+
+// askMinions returns the minions that say that e matches their own data, and those that say that it doesn't. Each has
+// pingWait to show that it is up.
+func (m *Masters) askMinions(
+	ctx context.Context, e TargetExpression, minions []string, pingWait time.Duration,
+) (matching, others []string) {
+	up := m.findAnsweringMinions(ctx, minions, pingWait)
+	if len(up) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
+	if !m.canAsk(e) {
+		matching, _ = m.ping(ctx, up, pingOptions{filter: e, isUrgent: true, idleTimeout: newcomerWait})
+		return matching, nil
+	}
+
+	replies, _ := m.QueryMinions(ctx, Publication{
+		ID: m.opts.QuestionID(up), Function: matchFunction, Kwargs: map[string]any{"tgt": e.termsCheckableByMinion()},
+	}, up)
+	for minion, reply := range replies {
+		if matches, err := strconv.ParseBool(strings.TrimSpace(reply.Stdout)); matches {
+			matching = append(matching, minion)
+		} else if err == nil {
+			others = append(others, minion)
+		}
+	}
+	m.history.recordMissedPings(up, slices.Concat(matching, others))
+	return matching, others
+}
+
+// findAnsweringMinions returns those of the minions that are up. Silent ones delay only one call.
+func (m *Masters) findAnsweringMinions(ctx context.Context, minions []string, wait time.Duration) []string {
+	now := time.Now()
+	var awaited, retried []string
+	for _, id := range minions {
+		if !m.history.missedPingSince(id, now.Add(-answerMemory)) {
+			awaited = append(awaited, id)
+		} else if !m.history.missedPingSince(id, now.Add(-questionPause)) {
+			retried = append(retried, id)
+		}
+	}
+
+	var up []string
+	if len(awaited) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		up, _ = m.ping(ctx, awaited, pingOptions{isUrgent: true})
+	}
+	silent := slices.Concat(retried, machinesExcept(awaited, up))
+	m.history.recordMissedPings(silent, nil)
+	for _, id := range silent {
+		m.unlocated.Store(id, nil) // if it answers later, it is asked for the next run
+	}
+	return up
+}
+
+// askUnconfirmed returns those of the machines that match e, although they missed a ping with that filter. A master
+// without a match in its cache publishes no such ping.
+func (m *Masters) askUnconfirmed(ctx context.Context, e TargetExpression, machines []string) (matching []string) {
+	if e = m.expand(e); m.canAsk(e) && ctx.Err() == nil {
+		matching, _ = m.askMinions(ctx, e, machines, newcomerWait)
+	}
+	return matching
+}
