@@ -53,6 +53,35 @@ func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
 	}
 }
 
+// bbolt panics at keys that are out of order, while it holds the file's lock.
+func TestRecoverGetsPastDamagedKey(t *testing.T) {
+	dir, id := t.TempDir(), ""
+	populateDir(t, dir, 50, func(cfg *Config) { id = cfg.ID })
+	const key = "\x00\x00\x00\x00\x00\x00\x28\x86" // the end of entry 40's key, and the start of its value
+	replaceInFile(t, filepath.Join(dir, raftLogFileName), []byte("\x00"+key), []byte("\x01"+key))
+
+	_, err := Recover(dir, id)
+
+	if got := readLines(t, dir, nil); err != nil || len(got) < 30 {
+		t.Errorf("Recover = %v and keeps %d lines, want those before entry 40", err, len(got))
+	}
+}
+
+func TestContradictedNodeStaysOutUntilRecovery(t *testing.T) {
+	dir, id := t.TempDir(), ""
+	populateDir(t, dir, 50, func(cfg *Config) { id = cfg.ID })
+	if err := (&Node{cfg: Config{Dir: dir}}).recordContradiction(); err != nil {
+		t.Fatal(err)
+	}
+
+	_, _, openErr := openDiskNode(t, dir, nil)
+	_, err := Recover(dir, id)
+
+	if got := readLines(t, dir, nil); !errors.Is(openErr, errContradicted) || err != nil || len(got) != 50 {
+		t.Errorf("Open = %v, Recover = %v, and %d of 50 lines are left", openErr, err, len(got))
+	}
+}
+
 // Root may read any file, so the test makes reads fail with a symbolic link to itself.
 func TestInaccessibleFileIsNoDamage(t *testing.T) {
 	for _, pattern := range []string{raftLogFileName, "snapshots/*/state.bin", "snapshots/*/meta.json"} {

@@ -237,3 +237,22 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 		})
 	}
 }
+
+func TestHeldMachineStopsNoRollout(t *testing.T) {
+	h := newHarness(t)
+	j := testJob("j")
+	j.Batch = saltpeter.Batch{Size: 1}
+	j.StopAfter = saltpeter.MachineLimit{Machines: 1}
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.now += 60_000
+	run := h.claim("j", h.now/1000).Run
+	mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"held", "b"}}))
+
+	end := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted}
+	mustAccept(t, h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{end}}))
+
+	launched, _ := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched)
+	if launched.Launch == nil || !slices.Equal(launched.Launch.Machines, []string{"b"}) {
+		t.Errorf("launch = %+v, want one for b", launched.Launch)
+	}
+}

@@ -412,3 +412,17 @@ sys.modules["salt"].client.LocalClient = changing_client
 		t.Error(err)
 	}
 }
+
+func TestBridgeSendsNoCommandToStalledMaster(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
+def stall(self, load, timeout): raise SaltReqTimeoutError()
+ReqChannel.send = stall
+`)
+	p := &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all", Deadline: time.Now().Add(testTimeout)}
+
+	got, err := b.Publish(timeoutContext(t, testTimeout), p)
+
+	if !errors.Is(err, ErrUnreachable) {
+		t.Errorf("Publish = %v, %v, want an error that allows another attempt", got, err)
+	}
+}

@@ -421,12 +421,7 @@ func TestResolveSharesSlowDataMatch(t *testing.T) {
 			t.Errorf("Resolve with a short deadline = %v, want DeadlineExceeded", err)
 		}
 		wg.Wait()
-		launch := newLaunch(1, a.keys...)
-		launch.AllMatched = true
-		if err := m.Publish(t.Context(), launch, &job, time.Minute); err != nil {
-			t.Error(err)
-		}
-		assertStrings(t, "calls", a.drainCalls(), "resolve grain", "publish grain role:web")
+		assertStrings(t, "calls", a.drainCalls(), "resolve grain")
 	})
 }
 

@@ -15,6 +15,8 @@ import (
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
+	holds map[string]string // by machine; set before use
+
 	isDemoted atomic.Bool // machine b has lost its matching grains
 
 	model        *model
@@ -138,7 +140,9 @@ func (f *fakeLauncher) Resolve(
 	defer f.mu.Unlock()
 	for _, name := range f.machines {
 		if len(subset) == 0 || slices.Contains(subset, name) {
-			matched = append(matched, saltpeter.ResolvedMachine{Machine: name, Up: needUp && !f.down[name]})
+			matched = append(matched, saltpeter.ResolvedMachine{
+				Machine: name, Up: needUp && !f.down[name], Hold: f.holds[name],
+			})
 		}
 	}
 	return matched, nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // fakeStandbys implements StandbyWrappers with simulated standby wrappers.
@@ -561,6 +562,26 @@ func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 		attempts := strings.Count(drainLogLines(h, "ring"), "ring b for j")
 		if attempts < 6 || attempts > 10 {
 			t.Errorf("%d prestart attempts in three hours, want 6 to 10", attempts)
+		}
+	})
+}
+
+// The second run falls back on the first, because Salt is down by then.
+func TestHeldMachineRunsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		defer h.depose()
+		h.launcher.holds = map[string]string{"b": optional.HoldPrefix}
+
+		h.lead()
+		time.Sleep(70 * time.Second)
+		h.launcher.mu.Lock()
+		h.launcher.resolveFault = "down"
+		h.launcher.mu.Unlock()
+		time.Sleep(time.Minute)
+
+		if got, want := drainLogLines(h, "hand", "publish"), "+60 hand 10 to a\n+120 hand 20 to a"; got != want {
+			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	})
 }

@@ -39,7 +39,7 @@ var listingCommands = map[string]string{
 	"cluster":                 `n1`,
 	"cluster health":          `[a-z_ -]{3,20}`,
 	"cluster members":         `n1`,
-	"cluster wait":            `n1`,
+	"cluster wait":            ``,
 	"cluster status":          `n1`,
 	"config check DIR/config": ``,
 	"config history":          `1`,

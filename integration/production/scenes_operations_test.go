@@ -60,7 +60,7 @@ func pushFromCI(r *rig) {
 func replaceCertificate(r *rig) {
 	checkSecrets := r.checkUnchanged("salt-1", "setup/*.pem setup/ca.key setup/*.token /etc/saltpeter{.key,-tls/*}")
 	r.follow(productionPage, "2. Get a certificate")
-	r.followInVain(productionPage, "4. Create tokens")
+	_, _ = r.tryToFollow(productionPage, "4. Create tokens") // they exist
 	_, err := r.pasteOnItsHosts(r.blocksOf(productionPage, "3. Form the cluster")[0])
 	r.must(err)
 	r.run("salt-1", "mv setup/ca.key setup/away")

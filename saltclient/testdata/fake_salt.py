@@ -44,6 +44,10 @@ class Event:
         try: return events.get(timeout=wait)
         except queue.Empty: return None
 
+class ReqChannel(Event):
+    factory = classmethod(lambda cls, *_, **__: cls())
+    def send(self, load, timeout): return load
+
 class CkMinions:
     cache = None
     def __init__(self, opts): pass
@@ -84,13 +88,14 @@ add_module("salt")
 add_module("salt.utils")
 add_module("salt.channel")
 add_module("salt.cache", Cache=None)
-add_module("salt.channel.client")
+add_module("salt.channel.client", ReqChannel=ReqChannel)
 add_module("salt.client", LocalClient=LocalClient)
 add_module("salt.config", master_config=lambda file: {
-    "sock_dir": config_dir, "cachedir": config_dir, "pki_dir": config_dir, "master_job_cache": "local_cache"})
+    "sock_dir": config_dir, "cachedir": config_dir, "pki_dir": config_dir, "master_job_cache": "local_cache",
+    "interface": "127.0.0.1", "ret_port": 0})
 add_module("salt.exceptions", **{c.__name__: c for c in SaltException.__subclasses__()})
 add_module("salt.utils.args", condition_input=lambda args, kwarg: kwarg)
 add_module("salt.utils.event", get_event=lambda *_, **__: Event())
-add_module("salt.utils.minions", CkMinions=CkMinions)
-add_module("salt.utils.network")
+add_module("salt.utils.minions", CkMinions=CkMinions, nodegroup_comp=lambda name, groups: "")
+add_module("salt.utils.network", ip_bracket=str)
 add_module("salt.version", __version__="3007.99")
