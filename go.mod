@@ -10,7 +10,7 @@ require (
 	github.com/fxamacker/cbor/v2 v2.10.0 // log entries, snapshots and node requests: compact, deterministic, strict
 	github.com/hashicorp/go-hclog v1.6.3 // raft's logger, adapted to slog
 	github.com/hashicorp/memberlist v0.6.0 // encrypted gossip, to find nodes that moved
-	github.com/hashicorp/raft v1.7.3 // consensus
+	github.com/hashicorp/raft v1.7.3 // consensus; cluster/DESIGN.md lists what we assume of it and of bbolt
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // Raft's log on disk
 	github.com/jedib0t/go-pretty/v6 v6.8.3 // spctl's tables, with wide characters
 	github.com/prometheus/client_golang v1.25.0 // metrics

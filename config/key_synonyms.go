@@ -143,7 +143,7 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 	pos, path := f.key.pos(), r.keyPath(f.name)
 	key := canonicalKey(f.name)
 	if triesToDisableJob(f) {
-		hint := "write schedule: never, or pause it: spctl pause"
+		hint := "write schedule: never, or pause it: spctl jobs pause"
 		r.warnIgnoredf(pos, path, hint, "%s does nothing: the job still runs", f.name)
 		return
 	}
