@@ -117,6 +117,9 @@ func (n *Node) blockRaftIfAddressChanged() {
 // watchOwnAddress asks the other voters to check this node's address. It asks once at startup, and then periodically
 // while Raft traffic is blocked or no leader is known.
 func (n *Node) watchOwnAddress(ctx context.Context) {
+	if hasNoPort := n.cfg.Advertise == n.cfg.ID; hasNoPort && len(n.otherVoters()) > 0 {
+		return // it was removed from its cluster
+	}
 	for {
 		if err := n.addressBook.pruneExpiredOverrides(); err != nil {
 			n.log.Warn("address book", "err", err)

@@ -96,7 +96,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	printRecoveryLoss(&info, before)
 	printStdout("At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
 		"earlier scheduled times are not caught up,\n" +
-		"and maintenance is on. Other nodes must join with empty data directories.\n")
+		"planned starts are canceled, and maintenance is on. Other nodes must join with empty data directories.\n")
 
 	switch {
 	case dryRun:

@@ -33,13 +33,15 @@ type clusterGoal struct {
 
 func (c *cli) clusterWaitCommand() *cobra.Command {
 	var goal clusterGoal
+	var toStop []string
 	cmd := &cobra.Command{
 		Use:   "wait",
-		Short: "Wait until the members are healthy; after --timeout (5m), name the obstacle",
+		Short: "Wait until the members have been healthy for three seconds; after --timeout (5m), name the obstacle",
 		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("can-stop") && goal.canStop == "" {
-				return usageErrorf("--can-stop needs the name of a node")
+			goal.canStop = firstArgOr(toStop, "")
+			if len(toStop) > 1 || slices.Contains(toStop, "") {
+				return usageErrorf("--can-stop needs the name of one node")
 			}
 			cl, err := c.apiClient()
 			if err != nil {
@@ -58,7 +60,7 @@ func (c *cli) clusterWaitCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().UintVar(&goal.voters, "voters", 0, "also wait for at least `N` voters")
-	cmd.Flags().StringVar(&goal.canStop, "can-stop", "",
+	cmd.Flags().StringArrayVar(&toStop, "can-stop", nil,
 		"wait only until the voters other than `NODE` are a healthy majority; this reserves nothing")
 	return cmd
 }
@@ -82,7 +84,7 @@ func (g clusterGoal) await(
 		case exitCodes[saltpeter.CodeOf(err)] == exitForbidden:
 			return resp, err
 		case ctx.Err() == nil || obstacle == "":
-			obstacle = err.Error()
+			obstacle = "no answer from a node: " + err.Error()
 		}
 
 		if obstacle != "" {
@@ -93,7 +95,7 @@ func (g clusterGoal) await(
 		if time.Since(heldSince) >= clusterSettleTime {
 			return resp, nil
 		}
-		obstacle = "the cluster has been healthy for less than three seconds"
+		obstacle = "the cluster is healthy, but the time ran out before that had held for three seconds"
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return resp, ctx.Err()
