@@ -291,7 +291,8 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	subnet := vnet.ReserveLoopbackSubnet()
 	secondAddr := subnet + ".2"
 	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr,
-		"--join", fmt.Sprint("sp.test:", firstPort()+2), "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
+		"--join", fmt.Sprint("sp.test:", firstPort()+2), "--data-dir", dir+"/second",
+		"--socket", dir+"/s2", "--name", "n2")
 	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")

@@ -197,7 +197,8 @@ func (b *bench) offerBurst(ctx context.Context, kind burstKind, fault nodeFault)
 func (o *burstOutcome) addRows(t *table, kind burstKind, fault nodeFault, baseline *burstOutcome) {
 	atMost := func(label string, value, limit float64) {
 		t.add(row{
-			label: label, value: fmt.Sprintf("%.3g", value), budget: fmt.Sprint("≤ ", limit), withinBudget: value <= limit,
+			label: label, value: fmt.Sprintf("%.3g", value),
+			budget: fmt.Sprint("≤ ", limit), withinBudget: value <= limit,
 		})
 	}
 	lastStart := row{label: "  the last one starts after", value: formatDuration(o.lastStart)}
@@ -249,7 +250,8 @@ func (c *benchCluster) costSince(before nodeCost) (nodeCost, error) {
 	for _, n := range c.nodes {
 		text, readErr := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.PID()))
 		var bytes, reads, writes int64
-		_, scanErr := fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d\nsyscw: %d", &bytes, &bytes, &reads, &writes)
+		_, scanErr := fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d\nsyscw: %d",
+			&bytes, &bytes, &reads, &writes)
 		cost.systemCalls += reads + writes
 		err = errors.Join(err, readErr, scanErr)
 	}

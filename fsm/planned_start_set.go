@@ -36,7 +36,9 @@ func newPlannedStartSet() plannedStartSet {
 }
 
 func (set *plannedStartSet) clone() plannedStartSet {
-	return plannedStartSet{copyMap(set.byID), copySet(set.pending), copySet(set.ended), set.machines, copyMap(set.byGroup)}
+	return plannedStartSet{
+		copyMap(set.byID), copySet(set.pending), copySet(set.ended), set.machines, copyMap(set.byGroup),
+	}
 }
 
 // addUsage adds p to the counts if sign is 1, and subtracts it if sign is -1.

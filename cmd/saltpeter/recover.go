@@ -59,7 +59,7 @@ func restoreOwner(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer root.Close()
+	defer func() { _ = root.Close() }() // nothing is buffered
 	chown := func(path string, _ os.DirEntry, err error) error {
 		return cmp.Or(err, root.Lchown(path, int(owner.Uid), int(owner.Gid)))
 	}

@@ -69,7 +69,8 @@ func (n *Node) Start(env ...string) error {
 	args := slices.Concat(n.ParentCommand, n.ExecPrefix, []string{cmp.Or(n.Bin, n.Cluster.Bin.Node),
 		"-c", n.configDir(), "-l", filepath.Join(n.Dir, "log"), "--data-dir", filepath.Join(n.Dir, "data"),
 		"--local-state", filepath.Join(n.Cluster.Dir, "machines"), "--socket", n.socketPath(), "--bind", n.Addr,
-		"--name", n.Name, "--key-file", filepath.Join(n.Cluster.Dir, "key")}, vnet.PortFlags(n.Cluster.FirstPort), n.Args)
+		"--name", n.Name, "--key-file", filepath.Join(n.Cluster.Dir, "key")},
+		vnet.PortFlags(n.Cluster.FirstPort), n.Args)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), n.Cluster.Env, n.Env, env)
 	cmd.Stdout, cmd.Stderr = logFile, logFile

@@ -33,7 +33,7 @@ func (opts *Options) isPortTaken(port int) bool {
 		}
 		udp, udpErr := net.ListenPacket("udp", address)
 		if udpErr == nil {
-			udp.Close()
+			_ = udp.Close() // nothing was sent
 		}
 		return errors.Is(errors.Join(tcpErr, udpErr), syscall.EADDRINUSE)
 	})

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/entry"
@@ -84,6 +85,8 @@ func (w *world) activateRules(version int) {
 }
 
 // hasSince is like has, for a feature that needs the given rules.
+//
+//nolint:unparam // the features of the next released rules pass theirs
 func (w *world) hasSince(rules fsm.Code, feature string, percent int) bool {
 	return w.maxCode >= rules && w.has(feature, percent)
 }
