@@ -56,6 +56,10 @@ func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) 
 // lack of memory. By default systemd would stop the whole unit, possibly before the wrapper has reported the result.
 var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
 
+// collectIfFailed makes systemd forget a scope that has failed, as one does whose process exits too early. The host
+// would otherwise stay "degraded".
+var collectIfFailed = []string{"CollectMode", "s", "inactive-or-failed"}
+
 // startSystemdScope asks systemd to create a scope that contains the process pid, and returns the output of busctl.
 // Each property is a name, a D-Bus type and a value.
 func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ...[]string) ([]byte, error) {
@@ -64,11 +68,12 @@ func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ..
 		return bounded.CombinedOutput(cmd)
 	}
 
-	withOOMPolicy := append(slices.Clone(extraProperties), oomPolicyContinue)
-	if out, err := start(withOOMPolicy); err == nil {
-		return out, nil
+	// Scopes support CollectMode since systemd 236, and OOMPolicy since 253.
+	for _, newer := range [][][]string{{collectIfFailed, oomPolicyContinue}, {collectIfFailed}} {
+		if out, err := start(slices.Concat(extraProperties, newer)); err == nil {
+			return out, nil
+		}
 	}
-	// Before systemd 253, scopes don't support OOMPolicy.
 	return start(extraProperties)
 }
 

@@ -10,8 +10,10 @@ import (
 // An OOM kill of one process must not stop the rest of the command. If systemd is too old for OOMPolicy, the unit must
 // be created without it.
 func TestStartUnitSetsOOMPolicy(t *testing.T) {
-	const withPolicy = " 4 Description s Saltpeter command PIDs au 1 7 After as 1 network.target OOMPolicy s continue 0"
-	const withoutPolicy = " 3 Description s Saltpeter command PIDs au 1 7 After as 1 network.target 0"
+	const common = "Description s Saltpeter command PIDs au 1 7 After as 1 network.target " +
+		"CollectMode s inactive-or-failed"
+	const withPolicy = " 5 " + common + " OOMPolicy s continue 0"
+	const withoutPolicy = " 4 " + common + " 0"
 	for name, tt := range map[string]struct {
 		busctl string
 		want   []string
