@@ -71,12 +71,13 @@ func (f machineFacts) needsAnswer() bool {
 
 // describeConflict says what a person must do about a machine that stays in its job, or returns "".
 func (f machineFacts) describeConflict(machine string) string {
-	if f.id != unknown || f.cache != no {
+	problem := optional.HoldPrefix
+	switch {
+	case f.decide() == held:
+	case f.id == unknown && f.cache == no:
+		problem = "the masters' data for it doesn't match the targets"
+	default:
 		return ""
-	}
-	problem := "the masters' data for it doesn't match the targets"
-	if f.decide() == held {
-		problem = optional.HoldPrefix
 	}
 	return fmt.Sprintf("%s: run salt %[2]s saltutil.refresh_pillar, or retire it with salt-key -d %[2]s",
 		problem, shellQuote(machine))
