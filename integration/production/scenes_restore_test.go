@@ -129,6 +129,7 @@ after-long: {after: long, targets: db-1, command: record}
 	r.checkVersion(newVersion)
 
 	endOutage := r.beginOutage(machines...)
+	r.hasLostTokens = true
 	r.failToRestoreWhileGoingBack()
 	r.follow(upgradePage, "Go back")
 	r.follow(upgradePage, "Update the wrappers")
