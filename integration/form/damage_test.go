@@ -342,7 +342,6 @@ func TestRecoverKeepsIntactSingleNode(t *testing.T) {
 }
 
 func TestOnlyNodeWaitsForItsSegments(t *testing.T) {
-	t.Parallel()
 	d := newDamageTrial(t, "single")
 	segments := d.dataDir(1) + "/segments"
 	d.command("mv", segments, segments+".away")
