@@ -32,10 +32,15 @@ GOLANGCI_VERSION := v2.15.0
 GOLANGCI := bin/tools/$(GOLANGCI_VERSION)/golangci-lint
 UI := integration/ui
 
-# The packages whose tests have the build tag "system" or use testenv, except those with a target of their own.
-SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '^//go:build system|/testenv"' .)
+# The packages whose tests have the build tag "system" or need the host, except those with a target of their own.
+find_tests = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '$(1)' .)
+SYSTEM_TESTS = $(call find_tests,^//go:build system|testenv\.([^S]|Skip))
 OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/ production/)
 SYSTEM_PACKAGES = $(filter-out $(OWN_TARGET),$(sort $(dir $(SYSTEM_TESTS))))
+# Of the other packages, only the tests that get more seeds run again.
+SEEDED_FILES = $(call find_tests,testenv\.Seeds)
+SEEDED_TESTS = $(shell awk -F '[^A-Za-z0-9_]' '/^func / { f = $$2 } /testenv\.Seeds/ { printf "^%s$$|", f }' \
+  $(SEEDED_FILES))^$$
 
 # "$(value RUN)" keeps make from expanding a $ in the pattern.
 RUN_FILTER = $(if $(value RUN),-run '$(value RUN)')
@@ -70,13 +75,15 @@ test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-
 SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-ui)
 
 test-system: $(SYSTEM_NEEDS) ## run the tests that need root or other programs; PKG, RUN, TESTFLAGS
-	go test -tags system -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))
+	go test -tags system -vet=off -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))
 ifeq ($(PKG),)
+	go test -tags system -vet=off -count=1 -timeout 15m -run '$(SEEDED_TESTS)' $(RUN_FILTER) $(TESTFLAGS) \
+	  $(filter-out $(SYSTEM_PACKAGES),$(sort $(dir $(SEEDED_FILES))))
 	@$(MAKE) --no-print-directory test-ui
 endif
 
 test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system; RUN, TESTFLAGS
-	go test -tags system -count=1 -timeout 20m $(RUN_FILTER) $(TESTFLAGS) ./$(UI)
+	go test -tags system -vet=off -count=1 -timeout 20m $(RUN_FILTER) $(TESTFLAGS) ./$(UI)
 
 screenshots: needs-ui #: take the manual's pictures from the demo; PAGES=/tmp/pages also saves every page there
 	go test -tags system -count=1 -timeout 20m -run '^TestDemo$$' ./$(UI) \

@@ -11,7 +11,8 @@ RUN_RIG = go test -tags system -count=1 -v
 
 # The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
 race: needs-race #: run make test with the race detector, on PKG (./...); RUN, TESTFLAGS
-	CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -timeout 30m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
+	CGO_ENABLED=1 go test -race -vet=off -exec 'env CGO_ENABLED=0' -timeout 30m \
+	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
 	@set -e; count=0; packages=$$(go list $(or $(PKG),./...)); \
