@@ -124,7 +124,9 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			// splitByStandby).
 			candidates := pending
 			if !reachedAny && !hadFailed {
-				candidates = p.keepTargetsAwaitingWrapper(p.launch)
+				if held := p.keepHeldForSalt(p.launch); held != nil {
+					candidates = joinLaunches(pending, held)
+				}
 			}
 			withStandby, _ := p.splitByStandby(ctx, candidates)
 			p.queueForStandbys(ctx, &p.running, withStandby)

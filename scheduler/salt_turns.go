@@ -92,10 +92,14 @@ func (p *launchPublisher) awaitConnectedMachines(ctx context.Context) {
 	}
 }
 
+func (p *launchPublisher) keepHeldForSalt(part *saltpeter.Launch) *saltpeter.Launch {
+	return p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == awaitsSaltTurn })
+}
+
 // keepDueForSalt returns the machines that still await Salt, or nil. It keeps holding those that are about to have a
 // usable standby wrapper.
 func (p *launchPublisher) keepDueForSalt(part *saltpeter.Launch) *saltpeter.Launch {
-	part = p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == awaitsSaltTurn })
+	part = p.keepHeldForSalt(part)
 	if part == nil {
 		return nil
 	}
