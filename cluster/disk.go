@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -118,7 +119,15 @@ func scanBoltPages(path string) error {
 func scanBoltBucket(name []byte, b *bbolt.Bucket) error {
 	switch string(name) {
 	case "logs":
-		return b.ForEach(func(_, _ []byte) error { return nil })
+		// A writable open would panic at a misplaced key, while its other goroutine is still reading.
+		var previous []byte
+		return b.ForEach(func(key, _ []byte) error {
+			if bytes.Compare(previous, key) >= 0 || b.Get(key) == nil {
+				return fmt.Errorf("the keys near %x are damaged", key)
+			}
+			previous = key
+			return nil
+		})
 	case "conf":
 		return b.ForEach(func(key, stored []byte) error {
 			_, err := verifyValue(key, stored)
