@@ -37,6 +37,8 @@ const (
 	ReasonRepeated
 	// ReasonRolloutKilled means that a kill ended the machine's turn in a job with [Job.Reboot], before any reboot.
 	ReasonRolloutKilled
+	// ReasonRolloutStopped means that maintenance has stopped a run of a job with [Job.Reboot].
+	ReasonRolloutStopped
 )
 
 var endReasonNames = [...]string{
@@ -48,12 +50,13 @@ var endReasonNames = [...]string{
 	ReasonNotMatched: "not-matched",
 	ReasonDeclined:   "declined",
 
-	ReasonAlreadyFailed: "already-failed",
-	ReasonRebooted:      "rebooted",
-	ReasonRebootFailed:  "reboot-failed",
-	ReasonNotRebooted:   "not-rebooted",
-	ReasonRepeated:      "repeated",
-	ReasonRolloutKilled: "rollout-killed",
+	ReasonAlreadyFailed:  "already-failed",
+	ReasonRebooted:       "rebooted",
+	ReasonRebootFailed:   "reboot-failed",
+	ReasonNotRebooted:    "not-rebooted",
+	ReasonRepeated:       "repeated",
+	ReasonRolloutKilled:  "rollout-killed",
+	ReasonRolloutStopped: "rollout-stopped",
 }
 
 // String returns the reason's name as used in the API. It returns "" for the zero value and for unknown reasons.

@@ -61,6 +61,8 @@ type Job struct {
 	AfterAll []string `json:"after_all,omitempty"`
 	// AfterFailure names the job whose failure starts this job.
 	AfterFailure string `json:"after_failure,omitempty"`
+	// Chain is set only when a single job is requested.
+	Chain Chain `json:"chain,omitzero"`
 
 	// Parameters has the environment variables that a manual run may set. It maps each name to the pattern that the
 	// value must match.

@@ -46,6 +46,8 @@ type Covers struct {
 	Runs int `json:"runs"`
 	// RunIDs lists the first few of the runs that Runs counts.
 	RunIDs []string `json:"run_ids"`
+	// Stopping lists those of the runs that reboot machines, and begin nothing further during the window.
+	Stopping []string `json:"stopping,omitempty"`
 	// Waiting is the number of covered runs that still wait for a resource or a previous run. They are dropped if their
 	// turn comes during the maintenance window. Runs does not include them.
 	Waiting int `json:"waiting,omitempty"`

@@ -1,6 +1,9 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
+)
 
 // Reboot holds a job's "reboot" key.
 type Reboot struct {
@@ -48,4 +51,25 @@ func (m *Machine) ShownState() string {
 func (g MachineGroup) HasExitCode() bool {
 	return g.State == saltpeter.Failed.String() && g.EndReason != saltpeter.ReasonRebootFailed.String() &&
 		g.EndReason != saltpeter.ReasonNotRebooted.String()
+}
+
+// Chain says what a start of a job can lead to.
+type Chain struct {
+	// Followers names the jobs that can start after its success or failure, directly or through others.
+	Followers []string `json:"followers,omitempty"`
+	// Rebooting names the jobs that reboot machines, of the job itself and its followers.
+	Rebooting []string `json:"rebooting,omitempty"`
+}
+
+// RebootWarning returns the sentences that precede a start of the job, or "" if no reboot can follow.
+func (c Chain) RebootWarning() string {
+	if len(c.Rebooting) == 0 {
+		return ""
+	}
+	const maxNames = 20
+	text := "This start can reboot the machines of " + units.JoinNames(c.Rebooting, len(c.Rebooting), maxNames) + "."
+	if len(c.Followers) > 0 {
+		text += " It can be followed by " + units.JoinNames(c.Followers, len(c.Followers), maxNames) + "."
+	}
+	return text
 }

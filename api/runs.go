@@ -62,8 +62,8 @@ type Run struct {
 	// Text is set in two cases. If the run ended without machines, it says why. If the job needs only some machines to
 	// succeed, it says how the result was decided.
 	Text string `json:"text,omitempty"`
-	// EndReason is "replaced", "canceled", "too-late", "job-changed", "restored" or "already-failed". It is omitted if
-	// the state needs no explanation.
+	// EndReason is "replaced", "canceled", "too-late", "job-changed", "restored", "already-failed" or
+	// "rollout-stopped". It is omitted if the state needs no explanation.
 	EndReason string `json:"end_reason,omitempty"`
 	KilledBy  string `json:"killed_by,omitempty"`
 	Killed    Time   `json:"killed"` // when the run was killed, or null

@@ -195,6 +195,7 @@ func (a *App) Run(ctx context.Context) error {
 		start(a.localStandbys.Run)
 		start(a.segments.Fetch)
 		start(a.members.WatchReserve)
+		start(a.reportRemovedNodes)
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
 		g.Go(func() error { return a.scrubber.Run(ctx, a.state, a.node.VerifyFiles) })
 		start(a.jobLogs.Run)
@@ -328,6 +329,21 @@ func (a *App) newDiskFailureReporter() *documents.DiskFailureReporter {
 		},
 		File: filepath.Join(a.opts.Node.DataDir, "disk-failed"),
 	}
+}
+
+func (a *App) reportRemovedNodes(ctx context.Context) error {
+	roster := a.members.Roster
+	otherMembers := func() map[string]string {
+		names := map[string]string{}
+		for _, m := range a.node.Members() {
+			if name := roster.NameOf(m.ID); !m.Self {
+				names[m.ID] = cmp.Or(name, m.ID)
+			}
+		}
+		return names
+	}
+	mustReport := func(id string) bool { return a.node.LeaderID() == roster.ID && !a.node.HasStableLink(id) }
+	return a.newDiskFailureReporter().ReportRemovals(ctx, otherMembers, mustReport)
 }
 
 // newJobLogSink returns the sink that writes this node's job log files.

@@ -23,7 +23,7 @@ var (
 		"Scheduled times in the last 24 hours, over all jobs, that no node could start in time.")
 	unfinishedRunsDesc = metric.Desc("saltpeter_unfinished_runs", "Runs in progress.")
 	firingLagDesc      = metric.Desc("saltpeter_firing_lag_seconds",
-		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. "+
+		"Delay from a scheduled time to its claim: 99th percentile of the leader's last five minutes. "+
 			"Absent on other nodes.")
 	backlogDesc = metric.Desc("saltpeter_backlog_seconds",
 		"Age of the oldest launch or update that waits on this node; 0 below two seconds.", "queue")
@@ -88,9 +88,9 @@ func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
 	out <- metric.Gauge(missedTicksDesc, schedules.Missed)
 	out <- metric.Gauge(unfinishedRunsDesc, schedules.Running)
 
-	_, claims, p99LagMillis, isLeader := c.claimStats.Stats()
+	_, claims, _, isLeader := c.claimStats.Stats()
 	if isLeader && claims > 0 {
-		out <- metric.Gauge(firingLagDesc, millisToSeconds(p99LagMillis))
+		out <- metric.Gauge(firingLagDesc, millisToSeconds(c.claimStats.RecentLag()))
 	}
 
 	c.collectDeliveryMetrics(out)

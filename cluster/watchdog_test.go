@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,7 +19,9 @@ func TestWatchdogToleratesBusyProcess(t *testing.T) {
 	}
 	defer node.Close()
 	watchdogErr := make(chan error, 1)
-	go func() { watchdogErr <- node.watchdog(t.Context()) }()
+	var watching sync.WaitGroup
+	t.Cleanup(watching.Wait) // the watchdog writes to the temporary directory
+	watching.Go(func() { watchdogErr <- node.watchdog(t.Context()) })
 	var stop atomic.Bool
 	defer stop.Store(true)
 	for range 50 * runtime.GOMAXPROCS(0) { // one scheduling round then takes half a second

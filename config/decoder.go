@@ -215,7 +215,7 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 		child := d.decode(valueNode, joinPath(path, name), depth+1)
 		child.size += len(name)
 		out.addChildSizes(child)
-		builder.set(yamlField{name: name, key: key, val: child.val})
+		builder.set(yamlField{name: name, key: key, val: child.val, isRepeat: ownKeys[name] != key})
 	}
 	return out
 }

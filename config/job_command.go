@@ -76,10 +76,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
-	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
-			"the run succeeds even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
-	}
+	r.warnOfHiddenFailure(f, r.job.Command, "run")
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
 		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
 	}
@@ -90,6 +87,15 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	if offset, found := findUnquotedLookalikeChar(r.job.Command); offset >= 0 {
 		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
 			"contains %s, which the shell treats as an ordinary character", found.description)
+	}
+}
+
+// warnOfHiddenFailure warns if a pipe in command lets the subject succeed although a program has failed.
+func (r *mapReader) warnOfHiddenFailure(f yamlField, command, subject string) {
+	if failure, hidden := script.FindHiddenFailure(command); hidden {
+		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
+			"the %s succeeds even if %s fails: only the exit code of the pipe's last command counts",
+			subject, failure.Program)
 	}
 }
 

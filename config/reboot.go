@@ -25,6 +25,9 @@ var rebootKeys = []string{"if", "command", "check", "timeout"}
 func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	f, ok := r.lookUpKey("reboot")
 	if !ok {
+		if f.key != nil {
+			r.rejectOutdentedReboot(f)
+		}
 		return
 	}
 	// Earlier versions ignored the key, so only a value that is plainly meant for it may make the job invalid.
@@ -47,11 +50,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	}
 	sub.rejectUnknownKeys("reboot", rebootKeys)
 	sub.warnEmptyKeys()
-	for _, name := range []string{"if", "check"} {
-		if misplaced, ok := r.lookUpKey(name); ok {
-			r.reportError(misplaced, "indent it under reboot", "is a key of reboot, not of the job")
-		}
-	}
+	r.rejectOutdentedReboot(f)
 	if j.StopAfter == (saltpeter.MachineLimit{}) {
 		j.StopAfter.Machines = 1
 	}
@@ -81,6 +80,20 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	}
 }
 
+// rejectOutdentedReboot reports the keys of reboot that stand beside it, because they have lost their indentation.
+func (r jobReader) rejectOutdentedReboot(reboot yamlField) {
+	for _, name := range []string{"if", "command", "check"} {
+		f, isMisplaced := r.lookUpKey(name)
+		if isMisplaced && name == "command" { // the job has such a key too
+			followsEmptyKey := reboot.val.kind == kindNull && reboot.val.text == "" && f.key.line > reboot.key.line
+			isMisplaced = followsEmptyKey && (f.isRepeat || rebootPattern.MatchString(f.val.text))
+		}
+		if isMisplaced {
+			r.reportError(f, "indent it under reboot", "is a key of reboot, not of the job")
+		}
+	}
+}
+
 func (r *mapReader) readRebootCommand(key string) string {
 	command := strings.TrimSpace(r.readString(key, ""))
 	switch f, ok := r.mapping.field(key); {
@@ -89,6 +102,8 @@ func (r *mapReader) readRebootCommand(key string) string {
 		r.reportError(f, "put the whole value in quotes", droppedNegationText)
 	case ok && command == "" && key != "command":
 		r.reportError(f, "write a command, or leave it out", "is empty")
+	case ok && key == "check":
+		r.warnOfHiddenFailure(f, command, "check")
 	}
 	return command
 }

@@ -102,3 +102,29 @@ func TestDryRunCannotReboot(t *testing.T) {
 		}
 	}
 }
+
+func TestOutdentedRebootIsAnError(t *testing.T) {
+	for keys, wantErrorAt := range map[string]string{
+		"command: patch\nreboot:\ncommand: go down":                          "j.command",
+		"<<: {command: patch}\nreboot:\ncommand: reboot":                     "j.command",
+		"command: patch\nreboot:\ncheck: healthy":                            "j.check",
+		"<<: {command: patch, reboot: {command: c}}\nreboot:\ncommand: look": "",
+		"command: reboot\nreboot:":                                           "",
+	} {
+		r := loadYAML("j:\n  schedule: never\n  targets: a\n  " + strings.ReplaceAll(keys, "\n", "\n  "))
+
+		for _, path := range []string{"j.command", "j.check"} {
+			if got := problemsAtPath(r, path); strings.Contains(got, "error") != (path == wantErrorAt) {
+				t.Errorf("%q: problems at %s = %q, want an error only at %q", keys, path, got, wantErrorAt)
+			}
+		}
+	}
+}
+
+func TestCheckThatCannotFailGetsWarning(t *testing.T) {
+	r := loadYAML(jobYAML("batch_size: 1\nreboot: {command: c, check: curl -f localhost | tee log}"))
+
+	if got := problemsAtPath(r, "j.reboot.check"); !strings.Contains(got, "even if curl fails") {
+		t.Errorf("problems = %q, want a warning about the pipe", got)
+	}
+}

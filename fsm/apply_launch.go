@@ -50,6 +50,9 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	if !isFirstBatch && s.usesStarts() {
 		a.stopRunOfAbsentJob(r)
 	}
+	if w := a.findStoppingWindow(r); w != nil && r.Counts[saltpeter.Waiting] > 0 {
+		a.stopRollout(r, w)
+	}
 	picked := a.pickNextBatchTargets(r)
 	if len(picked) == 0 {
 		// If the run was canceled, r.Text already says why. Otherwise only maintenance skips a waiting target.

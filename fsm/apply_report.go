@@ -114,6 +114,7 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 			if mayReboot && a.continueAfterCommand(r, i, &result) {
 				return
 			}
+			a.s.explainInterruption(r.targetAt(i).machineName(), &result)
 			r.mutableTarget(i).NextSeq++
 			a.recordConfirmedResult(r, i, result)
 			a.correctTimesOfDelayedResult(r, i, update)

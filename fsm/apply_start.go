@@ -120,6 +120,11 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
 	}
+	if w := a.findStoppingWindow(r); w != nil {
+		a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, a.stopRollout(r, w)))
+		a.finishRunIfDone(r)
+		return r.targetAt(i).responseToStartRequest(req.Nonce)
+	}
 	if reason := a.s.reasonTooLateToStart(r, a.env.Millis); reason != "" {
 		a.endTarget(r, i, notStartedResult(saltpeter.ReasonTooLate, reason))
 		a.finishRunIfDone(r)

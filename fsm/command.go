@@ -362,6 +362,8 @@ type NodeRecord struct {
 	Log uint64 `cbor:"10,keyasint,omitempty"`
 	// FilesOver is the digest of the configuration that was active when this node's own files last changed.
 	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
+	// Host is the host name of the node's operating system.
+	Host string `cbor:"12,keyasint,omitempty" since:"51,the host names of nodes"`
 }
 
 // PullMarks is the command that rewinds the jobs' schedules after a clock was set too far ahead. Each job remembers the

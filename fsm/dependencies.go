@@ -41,7 +41,11 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 func (a *applier) startJobsAfterSuccess(r *run) {
 	for _, name := range a.s.dependents.onSuccess[r.Job] {
 		j := a.s.mutableJob(name)
-		if ready := a.s.recordDependencySuccess(j, r.Job); ready {
+		if w := a.findStoppingWindow(r); w != nil { // the maintenance came too late for r's own machines
+			skip := newSkipForWindow(w)
+			skip.Detail += "; due after " + r.ID
+			a.recordUnscheduledSkip(j, skip, a.env.Tick())
+		} else if ready := a.s.recordDependencySuccess(j, r.Job); ready {
 			a.startDependentJob(j, r.ID)
 		}
 	}
@@ -93,6 +97,10 @@ func (s *state) forgetDependencySuccess(job string) {
 // triggerOnFailureJobsOnce starts the jobs that are configured to run when r's job fails. It does so at most once per
 // run.
 func (a *applier) triggerOnFailureJobsOnce(r *run) {
+	if r.failedOnlyByStop() {
+		a.s.forgetDependencySuccess(r.Job)
+		return
+	}
 	if !r.OnFailureStarted && !a.changingEpoch && !r.failedOnlyByRollback() {
 		r.OnFailureStarted = true
 		a.triggerOnFailureJobs(r.Job, r.ID)

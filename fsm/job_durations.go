@@ -10,6 +10,8 @@ const (
 	millisPerDay = 24 * 3600 * 1000
 	// durationLogDays is how far a job's durations go back from its last run. That includes any monthly peak.
 	durationLogDays = 35
+	// unusualFactor is how many times longer than usual an unusually long run takes.
+	unusualFactor = 2
 )
 
 // durationLog remembers how long a job's longest runs took, however short its history is.
@@ -17,7 +19,7 @@ type durationLog struct {
 	// Longest holds the runs that no later one has exceeded, oldest first, and at most one for each day. So the first
 	// is the longest. The slice is never modified in place.
 	Longest []datedDuration `cbor:"1,keyasint,omitempty"`
-	// Hang is the longest run that was reported as hanging. It doesn't count, but a second such run does.
+	// Hang is the longest run that was unusually long. It doesn't count, but a second such run does.
 	Hang datedDuration `cbor:"2,keyasint,omitzero"`
 }
 
@@ -45,7 +47,7 @@ func (s *state) recordDuration(j *job, r *run) {
 	added := datedDuration{Day: r.EndedMillis / millisPerDay, Millis: r.EndedMillis - s.durationStartMillis(r)}
 	isExpired := func(d datedDuration) bool { return d.Day < added.Day-durationLogDays || d.Day > added.Day+1 }
 
-	if j.blockerOf(r).Hangs || j.isBlockedBy(r) {
+	if s.isUnusuallyLong(j, r, added.Millis) {
 		earlier := log.Hang
 		if isExpired(earlier) {
 			earlier.Millis = 0
@@ -62,6 +64,18 @@ func (s *state) recordDuration(j *job, r *run) {
 	}
 	isObsolete := func(d datedDuration) bool { return isExpired(d) || d.Millis <= added.Millis }
 	log.Longest = append(slices.DeleteFunc(slices.Clone(log.Longest), isObsolete), added)
+}
+
+// isUnusuallyLong reports whether the finished run r took far longer than the job's earlier ones. A first success has
+// nothing to be compared with.
+func (s *state) isUnusuallyLong(j *job, r *run, durationMillis int64) bool {
+	if !s.judgesDurationsByLength() {
+		return j.blockerOf(r).Hangs || j.isBlockedBy(r)
+	}
+	usual := j.usualDurationMillis()
+	isFirstSuccess := r.State == saltpeter.RunOK && j.LastOK == 0 && j.LastSuccessMillis == 0
+	isFirstResult := r.Counts[saltpeter.OK] > 0 && len(j.Durations.Longest) == 0 && usual == 0
+	return !isFirstSuccess && !isFirstResult && durationMillis >= unusualFactor*usual
 }
 
 func (j *job) usualDurationMillis() int64 {

@@ -66,6 +66,9 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 
 // describeDangerOfRetry says why a result of r forbids a retry on any machine, or returns "".
 func (s *state) describeDangerOfRetry(r *run) string {
+	if r.EndReason == saltpeter.ReasonRolloutStopped {
+		return "maintenance has stopped the rollout"
+	}
 	if r.Counts[saltpeter.Lost] > 0 && s.definitionOfRun(r).Reboot != nil {
 		return "a machine was lost, and a retry would take more machines down"
 	}

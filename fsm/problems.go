@@ -214,7 +214,8 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 			continue
 		}
 		p := a.continueProblem(j, earlier)
-		if !p.Reportable || !earlier.isOpen() {
+		isStoppedAgain := p.Reported && last.EndReason == saltpeter.ReasonRolloutStopped
+		if !p.Reportable || !earlier.isOpen() || isStoppedAgain {
 			p.Millis = st.FirstEndMillis
 		}
 		p.Defaults = p.Defaults || st.needsDefaults()

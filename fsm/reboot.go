@@ -124,6 +124,7 @@ func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 	t, p := r.targetAt(i), *r.rebootOf(i)
 	j, _ := a.s.jobs.Get(r.Job)
 	window := a.s.windows.activeForMachine(p.Machine, a.env.Millis)
+	stop := a.findStoppingWindow(r)
 	switch {
 	case t.hasFlag(flagTwoHosts):
 		a.endTarget(r, i, notRebootedResult("two hosts use this machine's name"))
@@ -136,6 +137,9 @@ func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 			return
 		}
 		p = *r.rebootOf(i)
+	case p.Step == saltpeter.StepReboot && stop != nil:
+		a.endTarget(r, i, notRebootedResult(a.stopRollout(r, stop)))
+		return
 	case p.Step == saltpeter.StepReboot && window != nil:
 		a.endTarget(r, i, notRebootedResult(describeWindow(window)))
 		return

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -87,6 +88,16 @@ func (s *state) describeDowntime(machine string) string {
 	return ""
 }
 
+// explainInterruption names the reboot in the result of a command that has failed during it.
+func (s *state) explainInterruption(machine string, result *targetResult) {
+	if result.state != saltpeter.Failed || result.text != "" || !s.namesInterruptingReboot() {
+		return
+	}
+	if text := s.describeDowntime(machine); text != "" {
+		result.text = "ended while the machine " + text
+	}
+}
+
 // describePendingShutdown says why the wrapper's machine is about to go down although no run waits for it, or returns
 // "".
 func (s *state) describePendingShutdown(wrapper *saltpeter.WrapperInfo, nowMillis int64) string {
@@ -134,4 +145,34 @@ func (v *View) ProblemsExceptReboots(job string, nowMillis int64) (hasAny, areKn
 		return false, false
 	}
 	return true, !j.hasOpenProblem(func(p *problem) bool { return counts(p) && !p.isKnown() })
+}
+
+// RebootingNodes returns the names of the nodes whose hosts a run has rebooted, and still waits for. A machine is a
+// node's host if it has the node's name, or else a host name that no other node has.
+func (v *View) RebootingNodes() (names []string) {
+	for _, d := range v.s.Downtimes {
+		if d.EndedMillis != 0 {
+			continue
+		}
+		host := v.s.hostNameOf(d)
+		nodes := slices.DeleteFunc(v.Nodes(), func(n NodeRecord) bool { return n.Name != d.Machine })
+		if len(nodes) == 0 && host != "" {
+			nodes = slices.DeleteFunc(v.Nodes(), func(n NodeRecord) bool { return cmp.Or(n.Host, n.Name) != host })
+		}
+		if len(nodes) == 1 {
+			names = append(names, nodes[0].Name)
+		}
+	}
+	return names
+}
+
+func (s *state) hostNameOf(d *downtime) string {
+	if r := s.runs.findByID(d.RunID); r != nil {
+		for _, p := range r.Reboots {
+			if p.Machine == d.Machine {
+				return r.targetAt(p.Target).host.Value().host
+			}
+		}
+	}
+	return ""
 }

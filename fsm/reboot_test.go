@@ -298,24 +298,25 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 	h.assertReports("failed m1")
 }
 
+// startAgain starts another run of "patch". In the leader's order, m1 is last.
+func (h *rebootHarness) startAgain(down ...int) *saltpeter.Launch {
+	h.now += 1000
+	run := h.claim("patch", h.now/1000).Run
+	targets := &SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m2", "m1"}, Down: down}
+	mustAccept(h.t, h.applyAsLeader(targets))
+	return h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
+}
+
 func TestMachineLeftDownHoldsBackLaterRunsUntilItSucceeds(t *testing.T) {
 	h := newRebootHarness(t, fullReboot, nil)
-	// In the leader's order, m1 is last.
-	startAgain := func(down ...int) *saltpeter.Launch {
-		h.now += 1000
-		run := h.claim("patch", h.now/1000).Run
-		targets := &SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m2", "m1"}, Down: down}
-		mustAccept(t, h.applyAsLeader(targets))
-		return h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
-	}
 	h.runSteps(0, 0, 0)
 	h.apply(&Kill{Run: h.ref.Run})
 
-	if launch := startAgain(1); launch != nil {
+	if launch := h.startAgain(1); launch != nil {
 		t.Fatalf("while m1 is down, %v is launched", launch.Machines)
 	}
 	h.bootID = "second"
-	h.launch = startAgain()
+	h.launch = h.startAgain()
 	if h.launch.Machines[0] != "m1" {
 		t.Fatalf("the first batch is %v, want m1", h.launch.Machines)
 	}
@@ -323,7 +324,7 @@ func TestMachineLeftDownHoldsBackLaterRunsUntilItSucceeds(t *testing.T) {
 	h.ref = targetRef(h.launch, 0)
 	h.runSteps(0, 1, 0)
 	h.apply(&Kill{Run: h.ref.Run})
-	if startAgain(1) == nil {
+	if h.startAgain(1) == nil {
 		t.Error("m1 still holds back m2 after its success")
 	}
 }

@@ -20,10 +20,11 @@ func (j *job) hasUnfinishedReboot(machine string) bool {
 func (a *applier) recordRebootOutcome(r *run, t *target, step saltpeter.RebootStep) {
 	j := a.s.mutableJob(r.Job)
 	list := j.UnfinishedReboots
+	hasBegun := t.State != saltpeter.NotStarted && !t.State.IsSkipped() && a.s.remembersEveryUnfinishedTurn()
 	switch k, isListed := slices.BinarySearch(list, t.machineName()); {
 	case t.State == saltpeter.OK && isListed:
 		j.UnfinishedReboots = slices.Concat(list[:k], list[k+1:])
-	case t.State != saltpeter.OK && !isListed && (step >= saltpeter.StepBoot || t.State == saltpeter.Lost):
+	case t.State != saltpeter.OK && !isListed && (hasBegun || step >= saltpeter.StepBoot || t.State == saltpeter.Lost):
 		j.UnfinishedReboots = slices.Concat(list[:k], []string{t.machineName()}, list[k:])
 	}
 }
@@ -41,7 +42,35 @@ func (a *applier) putUnfinishedRebootsFirst(r *run, targets []target, matched []
 	}
 }
 
-// countMachinesLeftDown returns how many of r's machines have been down since an earlier run rebooted them.
+// preferUnfinishedReboots prepares the candidates of a run that picks up to limit machines. The remembered ones come
+// first, and each that is down takes the place of one that is up.
+func (a *applier) preferUnfinishedReboots(r *run, matched *partialMachineList, limit int) *partialMachineList {
+	j, _ := a.s.jobs.Get(r.Job)
+	var down, up, others []int // indexes into matched
+	for i, machine := range matched.Machines {
+		switch {
+		case !j.hasUnfinishedReboot(machine) || a.s.windows.activeForMachine(machine, a.env.Millis) != nil:
+			others = append(others, i)
+		case matched.Down[i]:
+			down = append(down, i)
+		default:
+			up = append(up, i)
+		}
+	}
+
+	order := slices.Concat(down, up, others)
+	if len(down) > 0 {
+		order = order[:min(limit, len(order))]
+	}
+	candidates := &partialMachineList{}
+	for _, i := range order {
+		candidates.Machines = append(candidates.Machines, matched.Machines[i])
+		candidates.Down = append(candidates.Down, matched.Down[i])
+	}
+	return candidates
+}
+
+// countMachinesLeftDown returns how many of r's machines have been down since their turn in an earlier run.
 func (s *state) countMachinesLeftDown(r *run) (count int) {
 	j, _ := s.jobs.Get(r.Job)
 	for _, machine := range j.UnfinishedReboots {

@@ -221,3 +221,19 @@ func (s *state) keepsProblemsOfNewerBackup() bool { return s.rulesActive(CodeRul
 
 // exemptsHeldMachines reports whether stop_after_failures ignores the machines that the leader ends before any launch.
 func (s *state) exemptsHeldMachines() bool { return s.rulesActive(CodeRules8) }
+
+// stopsRolloutsForMaintenance reports whether a job's maintenance stops its runs that reboot machines.
+func (s *state) stopsRolloutsForMaintenance() bool { return s.rulesActive(CodeRules8) }
+
+// StopsRollouts reports whether a job's maintenance stops its runs that reboot machines.
+func (v *View) StopsRollouts() bool { return v.s.stopsRolloutsForMaintenance() }
+
+// remembersEveryUnfinishedTurn reports whether a job with "reboot" remembers a machine whichever step has failed there,
+// and picks such machines first.
+func (s *state) remembersEveryUnfinishedTurn() bool { return s.rulesActive(CodeRules8) }
+
+// namesInterruptingReboot reports whether a command that fails during its machine's reboot says so.
+func (s *state) namesInterruptingReboot() bool { return s.rulesActive(CodeRules8) }
+
+// judgesDurationsByLength reports whether a run is unusual because of its duration, and not because it was reported.
+func (s *state) judgesDurationsByLength() bool { return s.rulesActive(CodeRules8) }

@@ -35,7 +35,11 @@ func (a *applier) selectTargets(r *run) {
 	// Pick the machines, and decide which of the unavailable ones count against the run.
 	limit := a.s.targetLimit(r, def)
 	hasLimit := limit > 0
-	targets := a.pickTargets(r, def, matched, limit) // sets r.Selected to the number of machines that will run
+	candidates := matched
+	if hasLimit && def.Reboot != nil && a.s.remembersEveryUnfinishedTurn() {
+		candidates = a.preferUnfinishedReboots(r, matched, limit)
+	}
+	targets := a.pickTargets(r, def, candidates, limit) // sets r.Selected to the number of machines that will run
 	switch {
 	case hasLimit && r.Selected == limit:
 		// Enough machines are available, so leave out those that are down or busy.

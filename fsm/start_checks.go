@@ -17,6 +17,7 @@ import (
 //	catch-up        cancels       postpones     postpones   postpones
 //	queued run      cancels       cancels       as above    cancels
 //	further batch   cancels       -             -           cancels
+//	... with reboot cancels       cancels       -           cancels
 
 // obstacles holds what keeps a job from starting, apart from its own runs.
 type obstacles struct {

@@ -26,6 +26,9 @@ const (
 type rebootWait struct {
 	progress             *saltpeter.RebootProgress // as last seen
 	deadline, nextLaunch time.Duration
+	// staysUpAt is the time after which a wrapper shows that no reboot will come. It is 0 unless the shell could not
+	// run reboot.command.
+	staysUpAt time.Duration
 }
 
 func retryIntervalOf(reboot *saltpeter.Reboot) time.Duration {
@@ -39,6 +42,12 @@ func (w *rebootWait) update(p *saltpeter.RebootProgress, reboot *saltpeter.Reboo
 	}
 	if w.progress != nil && w.progress.Step != p.Step && p.Step != saltpeter.StepBoot && !p.HasBooted {
 		w.nextLaunch = now
+	}
+	const cannotExecute, notFound = 126, 127
+	if p.Step != saltpeter.StepBoot {
+		w.staysUpAt = 0
+	} else if w.staysUpAt == 0 && (p.Code == cannotExecute || p.Code == notFound) {
+		w.staysUpAt = now + 2*retryIntervalOf(reboot) // an earlier part of the command may have worked
 	}
 	w.progress = p
 }
@@ -77,12 +86,12 @@ func (r *runController) superviseReboots(ctx context.Context, job *saltpeter.Job
 			wait := previous[p.Target]
 			wait.update(p, job.Reboot, now)
 			needsWrapper := p.State == saltpeter.Waiting || p.Step == saltpeter.StepBoot
+			lastContact := r.leader.silence.lastContactOf(target.Ref)
 			switch {
 			case now >= wait.deadline:
-				text := describeRebootTimeout(p, job.Reboot, now-r.leader.silence.lastContactOf(target.Ref))
-				r.ends.add([]saltpeter.TargetEnd{
-					{Target: p.Target, From: saltpeter.Started, State: saltpeter.Failed, Step: p.Step, Text: text},
-				})
+				r.failReboot(p, describeRebootTimeout(p, job.Reboot, now-lastContact))
+			case wait.staysUpAt != 0 && lastContact > wait.staysUpAt:
+				r.failReboot(p, "did not go down"+describeStepResult(p, "reboot.command"))
 			case needsWrapper && now >= wait.nextLaunch:
 				wait.nextLaunch = now + retryIntervalOf(job.Reboot)
 				due = append(due, target)
@@ -93,6 +102,12 @@ func (r *runController) superviseReboots(ctx context.Context, job *saltpeter.Job
 			publishes.Go(func() { r.publishFollowUp(ctx, launch, job) })
 		}
 	}
+}
+
+func (r *runController) failReboot(p *saltpeter.RebootProgress, text string) {
+	r.ends.add([]saltpeter.TargetEnd{
+		{Target: p.Target, From: saltpeter.Started, State: saltpeter.Failed, Step: p.Step, Text: text},
+	})
 }
 
 func (r *runController) publishFollowUp(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {

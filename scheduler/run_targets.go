@@ -191,8 +191,8 @@ func trimCandidateMachines(
 		return machines
 	}
 	isRetry := run.Attempt != nil && run.Attempt.Number > 0
-	if isRetry {
-		return machines // a retry prefers certain machines, which must stay in the list
+	if isRetry || job.Reboot != nil {
+		return machines // such a run prefers certain machines, which must stay in the list
 	}
 	status, _ := view.Job(run.Job)
 	if status.Active > 1 && !job.AllowOverlap {

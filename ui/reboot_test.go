@@ -1,6 +1,10 @@
 package ui
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
 
 func TestPagesShowRebootingMachines(t *testing.T) {
 	f := newUpdateJobFleet()
@@ -11,4 +15,20 @@ func TestPagesShowRebootingMachines(t *testing.T) {
 	assertPageContains(t, h, "/ui/machines?machine=web-3", "1 machine is rebooting", "has not booted yet")
 	page := assertPageContains(t, h, "/ui/runs/"+run.ID, "1 rebooting", "has not booted yet", "rebooted, ok")
 	assertOmits(t, page, "exit code")
+}
+
+func TestStartDialogsWarnOfRebootsInTheChain(t *testing.T) {
+	f := newUpdateJobFleet()
+	f.AddJob("restart", func(s *saltpeter.JobStatus) {
+		s.Job.AfterFailure = "update"
+		s.Job.Reboot = &saltpeter.Reboot{Command: "go down"}
+	})
+	run := f.AddRebootingRun("update")
+	f.UpdateTarget(run.Num, 2, func(t *saltpeter.Target) { t.State = saltpeter.OK })
+	f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
+	h := newHandler(t, f)
+
+	for _, path := range []string{"/ui/jobs/update", "/ui/runs/" + run.ID} {
+		assertPageContains(t, h, path, "can reboot the machines of restart", "followed by restart")
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -94,8 +95,10 @@ func TestOtherUpdatesPassBulkOutput(t *testing.T) {
 				if got := gw.gateway.Backlog(); len(got) != 1 || got[1].UpdateAge < 4*time.Second {
 					t.Errorf("backlog = %+v, want only run 1", got)
 				}
-				if ack := verbose[1].expectAck(3); ack.Window != minOutputWindow {
-					t.Errorf("window = %d, want the smallest", ack.Window)
+				// The window grows again for those that are served last, and the order is random.
+				hasSmallestWindow := func(c *testClient) bool { return c.expectAck(3).Window == minOutputWindow }
+				if !slices.ContainsFunc(verbose[1:], hasSmallestWindow) {
+					t.Error("no machine got the smallest window")
 				}
 			})
 		})

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 )
 
 // A job with the setting "after: a" starts when job a succeeds. It is a follower (or dependent job) of a, and a is its
@@ -16,18 +17,33 @@ import (
 // DependentJobs returns the jobs that wait for the success of the named job, directly or through other jobs. Those that
 // wait for it directly come first.
 func (s *Summarizer) DependentJobs(job string) []string {
+	return findFollowers(job, s.directFollowers().onSuccess)
+}
+
+// ChainOf returns what a start of the named job can lead to.
+func (s *Summarizer) ChainOf(job string) api.Chain {
+	chain := api.Chain{Followers: findFollowers(job, s.directFollowers().onAnyOutcome)}
+	for _, name := range append([]string{job}, chain.Followers...) {
+		if status, ok := s.View.Job(name); ok && status.Job.Reboot != nil {
+			chain.Rebooting = append(chain.Rebooting, name)
+		}
+	}
+	return chain
+}
+
+func findFollowers(job string, direct map[string][]string) []string {
 	// Search breadth first. The list grows while the loop goes through it.
 	found := []string{job}
 	seen := map[string]bool{job: true}
 	for i := 0; i < len(found); i++ {
-		for _, follower := range s.directFollowers()[found[i]] {
+		for _, follower := range direct[found[i]] {
 			if !seen[follower] {
 				seen[follower] = true
 				found = append(found, follower)
 			}
 		}
 	}
-	return found[1:] // without job itself
+	return append([]string(nil), found[1:]...) // without job itself
 }
 
 // maxRunsBeforeFullRun limits how many runs on a few machines holdsBackFollowers passes to find a run on all.
@@ -78,16 +94,22 @@ func (s *Summarizer) findFailingPredecessor(j *saltpeter.JobStatus) string {
 	return ""
 }
 
-// indexDependentJobs returns a map from each job's name to the jobs that run directly after that job. Use
-// s.directFollowers for cached lookups.
-func (s *Summarizer) indexDependentJobs() map[string][]string {
-	followers := map[string][]string{}
+// followerIndex maps each job's name to the jobs that run directly after it.
+type followerIndex struct{ onSuccess, onAnyOutcome map[string][]string }
+
+// indexDependentJobs reads all jobs. Use s.directFollowers for cached lookups.
+func (s *Summarizer) indexDependentJobs() followerIndex {
+	index := followerIndex{map[string][]string{}, map[string][]string{}}
 	for j := range jobsIn(s.View) {
 		for _, predecessor := range j.Job.Predecessors() {
-			followers[predecessor] = append(followers[predecessor], j.Job.Name)
+			index.onSuccess[predecessor] = append(index.onSuccess[predecessor], j.Job.Name)
+			index.onAnyOutcome[predecessor] = append(index.onAnyOutcome[predecessor], j.Job.Name)
+		}
+		if failing := j.Job.AfterFailure; failing != "" {
+			index.onAnyOutcome[failing] = append(index.onAnyOutcome[failing], j.Job.Name)
 		}
 	}
-	return followers
+	return index
 }
 
 // skipIfPausedOrInMaintenance marks a predicted run as skipped if it falls within one of the given pauses or

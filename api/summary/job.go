@@ -54,6 +54,7 @@ func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext)
 func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) api.Job {
 	out := s.ListedJob(status, new(s.ContextOf(status, nextStart)))
 	s.AddPendingStarts(&out)
+	out.Chain = s.ChainOf(out.Name)
 	out.Written = status.Job.Written // the user's YAML, converted to JSON
 	if s.MasksHeartbeatURLs {
 		out.Written = settingsview.MaskHeartbeatURL(out.Written, api.Masked)

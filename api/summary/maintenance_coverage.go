@@ -58,6 +58,9 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 			out.Waiting++
 			continue
 		}
+		if s.stopsRollout(r, windows) {
+			out.Stopping = append(out.Stopping, r.ID)
+		}
 		out.Runs++
 		if out.Runs <= maxCoveredListed {
 			out.RunIDs = append(out.RunIDs, r.ID)

@@ -7,12 +7,6 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// The summaries find these interfaces by a type assertion, which would fail silently.
-var (
-	_ queuedRunsView     = (*fsm.View)(nil)
-	_ pendingRetriesView = (*fsm.View)(nil)
-)
-
 func TestMaintenanceWindowOfEvent(t *testing.T) {
 	want := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, Actor: "mira", Reason: "disk (b)"}
 	for name, e := range map[string]saltpeter.Event{
@@ -41,6 +35,7 @@ func TestRunEndReason(t *testing.T) {
 // The summaries find these optional interfaces by type assertion. Only tests may import fsm here.
 var (
 	_ queuedRunsView     = (*fsm.View)(nil)
+	_ rolloutStopView    = (*fsm.View)(nil)
 	_ inactiveJobsView   = (*fsm.View)(nil)
 	_ pendingRetriesView = (*fsm.View)(nil)
 )

@@ -1,6 +1,8 @@
 package summary
 
 import (
+	"slices"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
@@ -45,4 +47,18 @@ func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 		return true
 	})
 	return byName
+}
+
+// rolloutStopView is an optional extension of [View]. It reports false until all nodes know the rule.
+type rolloutStopView interface{ StopsRollouts() bool }
+
+// stopsRollout reports whether r reboots machines, and one of the windows stops it.
+func (s *Summarizer) stopsRollout(r *saltpeter.Run, windows []saltpeter.Window) bool {
+	if view, ok := s.View.(rolloutStopView); ok && !view.StopsRollouts() {
+		return false
+	}
+	job, ok := s.View.Definition(r.Digest)
+	return ok && job.Reboot != nil && slices.ContainsFunc(windows, func(w saltpeter.Window) bool {
+		return !w.Pause && w.CoversJob(r.Job, r.Group)
+	})
 }

@@ -90,7 +90,7 @@ type Summarizer struct {
 
 	windows         *maintenanceWindowIndex
 	failingByGroup  func() map[string]failingJobCounts // computed on first use
-	directFollowers func() map[string][]string         // computed on first use
+	directFollowers func() followerIndex               // computed on first use
 
 	jobListsMu sync.Mutex      // guards jobLists
 	jobLists   *sortedJobLists // built on first use

@@ -148,8 +148,8 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 func (w *Watcher) desiredClusterAlerts(
 	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
 ) []saltpeter.Alert {
-	detected := slices.Concat(
-		w.detectOverload(view, active), w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall()))
+	problems, expected := w.detectProblems(ctx)
+	detected := slices.Concat(w.detectOverload(view, active), problems, forgottenMaintenanceAlerts(view, w.Wall()))
 	for i := range detected {
 		w.addChannels(view, &detected[i])
 	}
@@ -187,7 +187,7 @@ func (w *Watcher) desiredClusterAlerts(
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
 		hasWaited := a.Kind == saltpeter.AlertChannel || a.Kind == saltpeter.AlertOverload
-		if containsAlert(active, a) || hasDeadline || hasWaited || debounce(a) {
+		if containsAlert(active, a) || hasDeadline || hasWaited || (!containsAlert(expected, a) && debounce(a)) {
 			next = append(next, a)
 		}
 	}
@@ -240,20 +240,25 @@ func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
 	alert.Channels = slices.Compact(channels)
 }
 
-// detectProblems returns the alerts of the cluster's health checks.
-func (w *Watcher) detectProblems(ctx context.Context) []saltpeter.Alert {
+// detectProblems returns the alerts of the cluster's health checks, and those of them that a job's reboot explains.
+func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []saltpeter.Alert) {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
 	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
-	alerts := health.AlertsOf(sources.Gather(ctx, &status, hosts, view, w.Wall).Check().Checks)
+	checks := sources.Gather(ctx, &status, hosts, view, w.Wall).Check().Checks
+	alerts = health.AlertsOf(checks)
+	unexpected := health.AlertsOf(withoutReboots(checks, &status, view))
 	for i := range alerts {
+		if !containsAlert(unexpected, alerts[i]) {
+			expected = append(expected, alerts[i])
+		}
 		if !view.RulesActive(fsm.CodeRules8) {
 			alerts[i].Sources = nil
 		}
 	}
 
 	// An older leader couldn't word the kinds that are newer than its rules.
-	return slices.DeleteFunc(alerts, func(a saltpeter.Alert) bool {
+	alerts = slices.DeleteFunc(alerts, func(a saltpeter.Alert) bool {
 		switch a.Kind {
 		case saltpeter.AlertLeader, saltpeter.AlertOverload:
 			return true // each node reports the former, and detectOverload decides on the latter
@@ -267,6 +272,7 @@ func (w *Watcher) detectProblems(ctx context.Context) []saltpeter.Alert {
 			return false
 		}
 	})
+	return alerts, expected
 }
 
 // forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end

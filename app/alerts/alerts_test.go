@@ -54,7 +54,7 @@ func TestDetectProblems(t *testing.T) {
 			Members: []api.ClusterMember{member("1", "leader"), member("2", "follower"), member("3", "unreachable")},
 		}
 		hosts, saltProblem = test.hosts, test.saltProblem
-		got := w.detectProblems(t.Context())
+		got, _ := w.detectProblems(t.Context())
 		if test.text == "" && len(got) == 0 {
 			continue
 		}
@@ -77,7 +77,7 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 		Salt: func() string { return "" },
 	}
 
-	got := w.detectProblems(t.Context())
+	got, _ := w.detectProblems(t.Context())
 
 	if len(got) != 1 || got[0].Kind != saltpeter.AlertState || got[0].Name != "sp-2" {
 		t.Errorf("problems = %+v, want one about the state of sp-2", got)
@@ -113,7 +113,8 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 			}
 
 			var got []string
-			for _, alert := range w.detectProblems(t.Context()) {
+			alerts, _ := w.detectProblems(t.Context())
+			for _, alert := range alerts {
 				got = append(got, alert.Text)
 			}
 

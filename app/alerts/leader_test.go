@@ -26,12 +26,12 @@ type leaderRig struct {
 	checked              int
 }
 
-func newLeaderRig(t *testing.T) *leaderRig {
+func newLeaderRig(t *testing.T, others ...*saltpeter.Job) *leaderRig {
 	job := apptest.NewJob("j")
 	job.Notify = []string{"dba"}
 	job.FinishWithin = time.Second
 	noProblem := func() string { return "" }
-	store, stop := startWatch(t, noProblem, job)
+	store, stop := startWatch(t, noProblem, append([]*saltpeter.Job{job}, others...)...)
 	stop()
 
 	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}

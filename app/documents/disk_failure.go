@@ -3,6 +3,7 @@ package documents
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"sync"
@@ -39,7 +40,7 @@ func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
 	for _, channel := range r.Forwarder.State.View().Settings().Notify {
 		deliveries.Go(func() {
 			_, err := os.Stat(r.markerOf(channel))
-			if err != nil && r.send(ctx, channel, saltpeter.EventAlertRaised, time.Now(), text) {
+			if err != nil && r.send(ctx, channel, r.newRecord(saltpeter.EventAlertRaised, time.Now(), text)) {
 				_ = os.WriteFile(r.markerOf(channel), nil, 0o600) // if even that fails, the node can't start again
 			}
 		})
@@ -66,7 +67,7 @@ func (r *DiskFailureReporter) ReportRecovery(ctx context.Context) error {
 	for _, channel := range r.Forwarder.State.View().Settings().Channels {
 		deliveries.Go(func() {
 			info, err := os.Stat(r.markerOf(channel.Name))
-			if err == nil && r.send(ctx, channel.Name, saltpeter.EventAlertEnded, info.ModTime(), "") {
+			if err == nil && r.send(ctx, channel.Name, r.newRecord(saltpeter.EventAlertEnded, info.ModTime(), "")) {
 				_ = os.Remove(r.markerOf(channel.Name)) // at worst, the next start repeats the recovery
 			}
 		})
@@ -74,12 +75,42 @@ func (r *DiskFailureReporter) ReportRecovery(ctx context.Context) error {
 	return nil
 }
 
+// ReportRemovals ends the alert of each node that is removed while it is down, because its own record of that alert is
+// gone with it. members returns the IDs and names of the members, and mustReport says whether one of them is down while
+// this node leads.
+func (r *DiskFailureReporter) ReportRemovals(
+	ctx context.Context, members func() map[string]string, mustReport func(id string) bool,
+) error {
+	var deliveries sync.WaitGroup
+	defer deliveries.Wait()
+	var down map[string]string
+	for sleep.For(ctx, leaderPollInterval) {
+		current := members()
+		for id, name := range down {
+			if _, isMember := current[id]; isMember {
+				continue
+			}
+			text := "Node " + name + ", which had stopped, is no longer a member of the cluster"
+			record := r.newRecord(saltpeter.EventAlertEnded, time.Now(), text)
+			record.Event.Name = name
+			record.Stored = append(record.Stored, id...)
+			for _, channel := range r.Forwarder.State.View().Settings().Notify {
+				deliveries.Go(func() { r.send(ctx, channel, record) })
+			}
+		}
+		maps.DeleteFunc(current, func(id, _ string) bool { return !mustReport(id) })
+		down = current
+	}
+	return nil
+}
+
+func (r *DiskFailureReporter) newRecord(eventType saltpeter.EventType, since time.Time, text string) sinks.Record {
+	return r.Forwarder.newNodeRecord(saltpeter.AlertStopped, eventType, since, time.Now(), text)
+}
+
 // send delivers an event to a channel, which retries until ctx is done. It reports whether the channel has it.
-func (r *DiskFailureReporter) send(
-	ctx context.Context, name string, eventType saltpeter.EventType, since time.Time, text string,
-) bool {
+func (r *DiskFailureReporter) send(ctx context.Context, name string, record sinks.Record) bool {
 	w := r.Forwarder
-	records := []sinks.Record{w.newNodeRecord(saltpeter.AlertStopped, eventType, since, time.Now(), text)}
 	channel, reporter := w.openDirectChannel(w.State.View().Settings(), name)
-	return channel != nil && channel.Bring(ctx, records, reporter) == nil
+	return channel != nil && channel.Bring(ctx, []sinks.Record{record}, reporter) == nil
 }

@@ -44,3 +44,23 @@ func TestChannelThatWasDownLearnsOfDiskFailureNextTime(t *testing.T) {
 		r.assertReceived("chat", "has stopped")
 	})
 }
+
+func TestRemovalEndsAlertOfStoppedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newOutageRig(t)
+		removal := time.Now().Add(time.Minute)
+		members := func() map[string]string {
+			if time.Now().After(removal) {
+				return nil
+			}
+			return map[string]string{"2": "n2", "3": "n3"}
+		}
+
+		go r.newDiskFailureReporter().ReportRemovals(t.Context(), members, func(id string) bool { return id == "2" })
+
+		r.pass(50*time.Second, true)
+		r.assertReceived("ops")
+		r.pass(time.Hour, true)
+		r.assertReceived("ops", "Node n2, which had stopped, is no longer a member")
+	})
+}

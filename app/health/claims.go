@@ -8,22 +8,31 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxClaimSamples is how many measurements of the scheduler's lag the leader keeps.
-const maxClaimSamples = 1000
+const (
+	// maxClaimSamples is how many measurements of the scheduler's lag the leader keeps.
+	maxClaimSamples = 1000
+	// recentClaimAge is shorter than the wait of the alert SaltpeterLate, so one late start can't raise it.
+	recentClaimAge = 5 * time.Minute
+)
+
+type lagSample struct {
+	at     time.Time
+	millis int64
+}
 
 // ClaimStats measures how long after their scheduled time runs are created ("claimed"). It also tracks how long this
 // node has been the leader.
 type ClaimStats struct {
-	mu          sync.Mutex // guards the fields below
-	leaderSince time.Time  // zero if this node is not the leader
-	lagMillis   []int64    // the most recent samples, oldest first
+	mu          sync.Mutex  // guards the fields below
+	leaderSince time.Time   // zero if this node is not the leader
+	samples     []lagSample // oldest first
 }
 
 // BeginLeaderTerm records that this node became the leader, and resets the statistics.
 func (c *ClaimStats) BeginLeaderTerm() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leaderSince, c.lagMillis = time.Now(), nil
+	c.leaderSince, c.samples = time.Now(), nil
 }
 
 // EndLeaderTerm records that this node is no longer the leader.
@@ -39,16 +48,17 @@ func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, resul
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	now := time.Now()
 	for i := range min(len(claims), len(results)) {
 		if results[i].Run == 0 {
 			continue // the claim created no run
 		}
 		scheduledMillis := claims[i].Tick * 1000 // Tick is in Unix seconds
-		c.lagMillis = append(c.lagMillis, max(claimedMillis-scheduledMillis, 0))
+		c.samples = append(c.samples, lagSample{now, max(claimedMillis-scheduledMillis, 0)})
 	}
 
-	if excess := len(c.lagMillis) - maxClaimSamples; excess > 0 {
-		c.lagMillis = c.lagMillis[excess:]
+	if excess := len(c.samples) - maxClaimSamples; excess > 0 {
+		c.samples = c.samples[excess:]
 	}
 }
 
@@ -61,9 +71,26 @@ func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, is
 	if c.leaderSince.IsZero() {
 		return 0, 0, 0, false
 	}
-	if n := len(c.lagMillis); n > 0 {
-		sorted := slices.Sorted(slices.Values(c.lagMillis))
-		p99 = sorted[(n*99-1)/100] // the index is ceil(0.99*n) - 1
+	return time.Since(c.leaderSince), len(c.samples), c.p99Since(time.Time{}), true
+}
+
+// RecentLag is like the p99 of Stats, but only for the last five minutes. It is 0 if they had no run.
+func (c *ClaimStats) RecentLag() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.p99Since(time.Now().Add(-recentClaimAge))
+}
+
+func (c *ClaimStats) p99Since(since time.Time) int64 {
+	var lags []int64
+	for _, sample := range c.samples {
+		if sample.at.After(since) {
+			lags = append(lags, sample.millis)
+		}
 	}
-	return time.Since(c.leaderSince), len(c.lagMillis), p99, true
+	if len(lags) == 0 {
+		return 0
+	}
+	slices.Sort(lags)
+	return lags[(len(lags)*99-1)/100] // the index is ceil(0.99*n) - 1
 }

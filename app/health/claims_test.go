@@ -45,3 +45,18 @@ func TestClaimLagStats(t *testing.T) {
 		}
 	})
 }
+
+func TestRecentLagForgetsLateStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stats ClaimStats
+		stats.Record(9000, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 1}})
+		atFirst := stats.RecentLag()
+
+		time.Sleep(6 * time.Minute)
+		stats.Record(7, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 2}})
+
+		if later := stats.RecentLag(); atFirst != 9000 || later != 7 {
+			t.Errorf("the lag is %d and then %d ms, want 9000 and 7", atFirst, later)
+		}
+	})
+}

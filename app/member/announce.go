@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -49,6 +50,9 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	// An older leader would drop this field. The stored record would then never match, and Run would send it forever.
 	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		self.FilesOver = facts.Over
+	}
+	if a.Roster.State.View().RulesActive(fsm.CodeRules8) {
+		self.Host, _ = os.Hostname() // without it, only the node's name identifies its host
 	}
 
 	// self.Log is the announced Raft log index. It never decreases, not even after a restart.

@@ -127,6 +127,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Shell", j.Shell},
 		{"Timeout", timeout},
 		{"Reboot", rebootPolicyLine(j.Reboot)},
+		{"Followers", strings.Join(j.Chain.Followers, ", ")},
 		{"Retry", retryPolicyLine(j)},
 		{"Catch up", catchUpPolicyLine(j)},
 		{"Awaits", c.awaitedMachinesLine(j.CatchUpStatus)},

@@ -26,7 +26,8 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
 		Short: "Start or schedule maintenance; runs in progress continue",
-		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
+		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue. " +
+			"A run with reboot stops before its next batch or reboot, unless only machines are covered.\n\n" +
 			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
 			"A pattern also covers names that appear later. " +
 			"A maintenance that starts now replaces an active one of the same name.\n" +
@@ -177,6 +178,9 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
 	case covers.Runs > 1:
 		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", covers.Runs, ids)
+	}
+	for _, id := range covers.Stopping {
+		c.stderrUnlessQuiet("%s will begin no further batch or reboot during the maintenance\n", printable(id))
 	}
 	if covers.Waiting > 0 {
 		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",

@@ -42,3 +42,29 @@ func TestKillSaysThatRebootGoesOn(t *testing.T) {
 		t.Errorf("kill printed %s%s; want a line about web-3", out, errs)
 	}
 }
+
+func TestStartAsksIfRebootCanFollow(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("first", func(*saltpeter.JobStatus) {})
+	n.AddJob("second", func(s *saltpeter.JobStatus) { s.Job.After = "first" })
+	n.AddJob("patch", func(s *saltpeter.JobStatus) {
+		s.Job.After = "second"
+		s.Job.Reboot = &saltpeter.Reboot{Command: "go down"}
+	})
+	addr := serve(t, n)
+
+	for isTerminal, wantCode := range map[bool]int{true: exitConflict, false: 0} {
+		var out syncBuffer
+		env := processEnv{
+			in: strings.NewReader("n\n"), out: &out, errOut: &out, now: n.Now, stdinTTY: isTerminal, stdoutTTY: true,
+			getenv: func(name string) string { return map[string]string{"SPCTL_ADDR": addr}[name] },
+		}
+
+		code := run(t.Context(), env, []string{"start", "first", "-m", "web-1"})
+
+		hasWarned := strings.Contains(out.String(), "reboot the machines of patch. It can be followed by second")
+		if code != wantCode || hasWarned != isTerminal {
+			t.Errorf("on a terminal: %t; exit code %d, output %q", isTerminal, code, out.String())
+		}
+	}
+}

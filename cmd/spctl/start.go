@@ -32,7 +32,8 @@ func (c *cli) startCommand() *cobra.Command {
 		Use:   "start JOB [NAME=VALUE...]",
 		Short: "Start a run of a job, now or at a later time",
 		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and " +
-			"exits with 1 if it is not ok. On a terminal it asks before it starts on more than 10 machines. " +
+			"exits with 1 if it is not ok. On a terminal it asks before it starts on more than 10 machines, " +
+			"or if a reboot can follow. " +
 			"NAME=VALUE sets a parameter of the job. --failed and --failed-of reuse the failed run's parameters, " +
 			"unless you set any.\n\n" +
 			"With --at it plans the start instead, and prints the ID that the run will have; spctl kill cancels it. " +

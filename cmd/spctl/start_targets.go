@@ -19,8 +19,8 @@ const maxUnconfirmedMachines = 10
 // continue without the list.
 const countTargetsTimeout = 2 * time.Second
 
-// confirmStart asks the user to confirm before a job is started on many machines, or if hasWarning is true. It asks
-// only on a terminal. The at argument is the planned start time, or nil to start immediately.
+// confirmStart asks the user to confirm before a job is started on many machines, if it can lead to a reboot, or if
+// hasWarning is true. It asks only on a terminal. at is the planned start time, or nil to start immediately.
 func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
@@ -28,6 +28,16 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	cl, err := c.apiClient()
 	if err != nil {
 		return err
+	}
+	jobCtx, cancel := c.requestContext(ctx)
+	defer cancel()
+	job, err := cl.Job(jobCtx, req.Job)
+	if err != nil {
+		return explainJobNotFound(jobCtx, cl, req.Job, err)
+	}
+	if warning := rebootWarning(&job.Value); warning != "" {
+		c.stderr("%s\n", printable(warning))
+		hasWarning = true
 	}
 	n := countTargets(ctx, cl, req)
 	if n <= maxUnconfirmedMachines && !hasWarning {
@@ -38,7 +48,11 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	if at != nil {
 		when = " at " + c.formatTime(api.TimeOf(*at))
 	}
-	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), units.FormatCount(n, "machine"), when))
+	where := "its machines"
+	if n > 0 {
+		where = units.FormatCount(n, "machine")
+	}
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), where, when))
 }
 
 // countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,

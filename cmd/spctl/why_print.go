@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -64,7 +65,11 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if change := c.describeLastChange(j); change != "" {
 		lines = append(lines, "it was "+change)
 	}
-	lines = append(lines, chooseNextStep(ctx, cl, diag)...)
+	advice := chooseNextStep(ctx, cl, diag)
+	lines = append(lines, advice...)
+	if warning := rebootWarning(j); warning != "" && strings.Contains(strings.Join(advice, " "), "spctl start ") {
+		lines = append(lines, warning)
+	}
 
 	c.printLinesWithJobWarnings(ctx, cl, diag, lines)
 }

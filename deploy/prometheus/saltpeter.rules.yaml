@@ -7,15 +7,19 @@ groups:
         expr: >
           saltpeter_cluster_leading == 1
           or (saltpeter_cluster_leading unless on (job, cluster) saltpeter_cluster_leading == 1)
-      - alert: SaltpeterNoLeader
+      - alert: SaltpeterNoLeader  # the value is 0 only if every scrape has worked
         expr: >
-          sum by (job, cluster) (saltpeter_cluster_leading) < 1
+          (count by (job, cluster) (up{job=~"saltpeter.*"} == 0)
+          unless on (job, cluster) saltpeter_cluster_leading == 1)
+          or sum by (job, cluster) (saltpeter_cluster_leading) < 1
           or (count by (job, cluster) (up{job=~"saltpeter.*"}) unless on (job, cluster) saltpeter_cluster_leading)
           or (absent(saltpeter_cluster_leading) unless on () up{job=~"saltpeter.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The cluster has no leader, so no job starts
+          summary: >-
+            {{ if eq $value 0.0 }}The cluster has no leader, so no job starts{{ else -}}
+            Prometheus reaches no leader: nodes are down, or their scrapes fail; see spctl cluster status{{ end }}
       - alert: SaltpeterNodeDown
         expr: up{job=~"saltpeter.*"} == 0
         for: 5m

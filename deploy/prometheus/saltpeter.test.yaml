@@ -12,7 +12,7 @@ tests:
         alertname: SaltpeterNoLeader
         exp_alerts:
           - exp_labels: {job: saltpeter, severity: critical}
-            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
+            exp_annotations: {summary: "Prometheus reaches no leader: nodes are down, or their scrapes fail; see spctl cluster status"}
   - name: nodes answer, and none leads
     interval: 30s
     input_series:
@@ -150,7 +150,7 @@ tests:
           - exp_labels: {cluster: prod, severity: critical}
             exp_annotations: {summary: "The cluster has no leader, so no job starts"}
           - exp_labels: {cluster: lab, job: saltpeter, severity: critical}
-            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
+            exp_annotations: {summary: "Prometheus reaches no leader: nodes are down, or their scrapes fail; see spctl cluster status"}
       - eval_time: 5m
         alertname: SaltpeterJobFailed
         exp_alerts:

@@ -36,6 +36,7 @@ type rig struct {
 	began       time.Time
 	dir         string   // holds each host's files under its name
 	dead        []string // the hosts that are switched off
+	killedAt    map[string]time.Time
 }
 
 func (r *rig) logStep(format string, args ...any) {
@@ -186,9 +187,18 @@ func (r *rig) killHost(host string) {
 	r.logStep("%s loses power", host)
 	r.mustExec("./hosts", "kill", host)
 	r.dead = append(r.dead, host)
+	r.killedAt[host] = time.Now()
+}
+
+// serverBootTime is the least time for which a master's host stays off, as a physical server does.
+const serverBootTime = 80 * time.Second
+
+func (r *rig) canBoot(host string) bool {
+	return !slices.Contains(masters, host) || time.Since(r.killedAt[host]) >= serverBootTime
 }
 
 func (r *rig) bootHost(host string) {
+	r.waitFor("the firmware of "+host, func() bool { return r.canBoot(host) })
 	r.logStep("%s boots", host)
 	r.mustExec("./hosts", "boot", host)
 	r.dead = without(r.dead, host)

@@ -34,6 +34,7 @@ var scenes = []scene{
 	{"role", changeRole},
 	{"retirement", retireMinion},
 	{"alerts", checkAlerts},
+	{"silenced", pageNobodyForSilencedJobs},
 	{"on-call", pageForEachNewProblem},
 	{"timeout", spareDaemonsOnTimeout},
 	{"dead-host", killHostWithMinionsOnAllMasters},
@@ -42,6 +43,7 @@ var scenes = []scene{
 	{"haproxy", func(r *rig) { useBalancer(r, "HAProxy") }},
 	{"backup", restoreNightlyBackup},
 	{"patch-night", patchAndRebootEveryHost}, // late, because reboots hold back messages for five minutes
+	{"all-down", stopAllNodes},
 	{"lost-majority", recoverAndBootLostHosts},
 	{"quickstart", growFromQuickstart},
 	{"upgrade", upgradeAndGoBack}, // must be last, because it leaves the last release installed
@@ -51,7 +53,7 @@ func TestProduction(t *testing.T) {
 	selected := selectScenes(t)
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	r := &rig{T: t, interrupted: ctx.Done(), began: time.Now()}
+	r := &rig{T: t, interrupted: ctx.Done(), began: time.Now(), killedAt: map[string]time.Time{}}
 	r.dir = r.mustExec("./hosts", "dir")
 
 	if !*reuse {

@@ -52,13 +52,9 @@ type alert struct {
 	Labels, Annotations  map[string]string
 }
 
-func (a alert) isFromPrometheus() bool { return a.Labels["job"] == "saltpeter" }
-
 // pagerAlerts returns what the pager has received about a job, oldest first.
 func (r *rig) pagerAlerts(job string) (alerts []alert) {
-	for _, line := range r.readLines("monitor", "/var/log/received/pager") {
-		var message struct{ Alerts []alert }
-		r.must(json.Unmarshal([]byte(line), &message))
+	for _, message := range r.pagerMessages() {
 		alerts = append(alerts, message.Alerts...)
 	}
 	return slices.DeleteFunc(alerts, func(a alert) bool { return a.Labels["job_name"] != job })

@@ -37,6 +37,7 @@ sign-off: {after: audit, targets: db-1, command: record}
 	r.checkManualStart("audit", masters...)
 	r.waitForFailureMessage("audit", leader)
 
+	expectPages := r.watchPages("audit")
 	r.killHost(leader)
 	defer func() {
 		r.acceptKey(leader)
@@ -51,6 +52,9 @@ sign-off: {after: audit, targets: db-1, command: record}
 	r.checkScheduledStarts("launched", launchInterval, deployed, time.Now().Add(launchInterval), machines...)
 	r.checkWorkload()
 	r.checkNoRecovery("audit", leader, "sign-off")
+	r.waitForAlert("alertname=SaltpeterNodeDown")
+	r.waitForAlert("alertname=SaltpeterCannotLoseANode")
+	expectPages("SaltpeterNodeDoesNotAnswer")
 }
 
 func killHostWithFailoverMinions(r *rig) {

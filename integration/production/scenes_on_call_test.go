@@ -3,34 +3,11 @@
 package production
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 )
-
-// pages returns the alerts from Saltpeter about a job that were new to the pager, and how many of them still fire.
-func (r *rig) pages(job string) (pages []alert, firing int) {
-	isFiring := map[string]bool{}
-	for _, a := range slices.DeleteFunc(r.pagerAlerts(job), alert.isFromPrometheus) {
-		labels := fmt.Sprint(a.Labels)
-		if a.Status == "firing" && !isFiring[labels] {
-			pages = append(pages, a)
-		}
-		isFiring[labels] = a.Status == "firing"
-	}
-	maps.DeleteFunc(isFiring, func(_ string, fires bool) bool { return !fires })
-	return pages, len(isFiring)
-}
-
-// speedUpAlertmanager shortens the time in which Alertmanager collects alerts. It returns a function that undoes that.
-func (r *rig) speedUpAlertmanager() (undo func()) {
-	const file, reload = "/etc/prometheus/alertmanager.yml", "; systemctl reload prometheus-alertmanager"
-	r.run("monitor", `sed -i.slow -E 's/(group_wait|group_interval): .*/\1: 2s/' `+file+reload)
-	return func() { r.run("monitor", "mv "+file+".slow "+file+reload) }
-}
 
 func pageForEachNewProblem(r *rig) {
 	deploy := func(command string) (remove func()) {
@@ -38,16 +15,12 @@ func pageForEachNewProblem(r *rig) {
 	}
 	expectPage := func(number int, text string) {
 		// A hang takes twice as long as the runs that have waited for the dead minion.
-		r.pollUntil(time.Now().Add(2*maxWait), func() bool {
-			pages, _ := r.pages("sync")
-			return len(pages) >= number
-		})
-		pages, firing := r.pages("sync")
-		if len(pages) != number || firing > 2 || !strings.Contains(pages[number-1].Annotations["summary"], text) {
-			r.Fatalf("the pages are %+v, and %d fire; want %d, the last with %q", pages, firing, number, text)
+		r.pollUntil(time.Now().Add(2*maxWait), func() bool { return len(r.pagesAbout("sync")) >= number })
+		pages := r.pagesAbout("sync")
+		if last := len(pages) - 1; last != number-1 || !strings.Contains(pages[last].Annotations["summary"], text) {
+			r.Fatalf("%d pages for %+v; want %d, the last with %q", len(pages), r.pagerAlerts("sync"), number, text)
 		}
 	}
-	defer r.speedUpAlertmanager()()
 	defer r.beginOutage("web-2")()
 	r.killHost("web-2")
 	revive := sync.OnceFunc(func() { r.reviveMinion("web-2") })
@@ -63,7 +36,7 @@ func pageForEachNewProblem(r *rig) {
 	defer r.run("db-1", "rm -f /run/hang")
 	deploy("while test -e /run/hang; do sleep 1; done; false")
 	expectPage(3, "still running on db-1")
-	for _, a := range slices.DeleteFunc(r.pagerAlerts("sync"), alert.isFromPrometheus) {
+	for _, a := range r.pagerAlerts("sync") {
 		if a.Status != "firing" && a.Labels["news"] == "" {
 			r.Errorf("the job's own alert has ended too early: %+v", a)
 		}
@@ -73,8 +46,36 @@ func pageForEachNewProblem(r *rig) {
 	revive()
 	r.run("db-1", "rm /run/hang")
 	r.waitFor("all alerts to end", func() bool {
-		_, firing := r.pages("sync")
-		return firing == 0
+		return !slices.ContainsFunc(r.pagesAbout("sync"), func(p *page) bool { return p.isOpen })
 	})
 	expectPage(3, "still running on db-1")
+}
+
+func pageNobodyForSilencedJobs(r *rig) {
+	defer r.deployJobs("silenced", `
+quiet: {schedule: never, targets: db-1, command: 'false', notify: []}
+noted: {schedule: never, targets: db-1, command: 'false'}
+`)()
+	expectPages := r.watchPages()
+	r.run("salt-1", "spctl start quiet; spctl start noted")
+	expectPages("noted")
+
+	r.run("salt-1", "spctl jobs known noted; spctl start noted")
+
+	r.waitForAlert("job_name=quiet severity=warning")
+	r.waitForAlert("job_name=noted known=true")
+	expectPages("noted")
+}
+
+func stopAllNodes(r *rig) {
+	r.checkTicks(0)
+	expectPages := r.watchPages()
+	defer r.beginOutage(machines...)()
+	defer r.run("salt-1", "spctl cluster wait")
+	defer r.runOnEach(masters, "systemctl start saltpeter")
+
+	r.runOnEach(masters, "systemctl stop saltpeter")
+
+	r.waitForAlert("alertname=SaltpeterNodeDown")
+	expectPages("SaltpeterNoLeader")
 }

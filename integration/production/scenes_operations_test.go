@@ -4,7 +4,6 @@ package production
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -102,22 +101,18 @@ func (r *rig) waitForNewCertificate(addresses ...string) {
 func checkAlerts(r *rig) {
 	r.runUntilOK("monitor", `promtool query instant http://localhost:9090 'sum(up{job="saltpeter"})' | grep '=> 3 '`)
 	r.waitFor("the pager to get an alert", func() bool { return len(r.pagerAlerts("dump")) > 0 })
-	r.waitFor("the pager to get alerts from both Saltpeter and Prometheus", func() bool {
-		alerts := r.pagerAlerts("dump")
-		return slices.ContainsFunc(alerts, alert.isFromPrometheus) &&
-			len(slices.DeleteFunc(alerts, alert.isFromPrometheus)) > 0
-	})
+	r.waitForAlert("job_name=dump severity=warning")
+	r.flushPages()
+	if pages := r.pagesAbout("dump"); len(pages) != 1 {
+		r.Errorf("%d pages about dump, want 1", len(pages))
+	}
 
 	links := []string{r.chatChanges("dump")[0].Link}
 	for _, a := range r.pagerAlerts("dump") {
 		if !strings.Contains(a.Annotations["summary"], "dump") {
 			r.Errorf("the summary doesn't name the job: %+v", a)
 		}
-		if !a.isFromPrometheus() {
-			links = append(links, a.GeneratorURL)
-		} else if a.Labels["severity"] == "" {
-			r.Errorf("the alert has no severity: %+v", a)
-		}
+		links = append(links, a.GeneratorURL)
 	}
 	for _, link := range links {
 		if !strings.HasPrefix(link, publicURL+"/") {

@@ -22,6 +22,12 @@ stays-down:
   batch_size: 1
   retry: {times: 1, delay: 0s}
   reboot: {command: systemctl reboot, timeout: 25s}
+stopped:
+  schedule: never
+  targets: 'db-*'
+  command: record; until rm /run/go-on; do sleep 1; done
+  batch_size: 1
+  reboot: {command: systemctl reboot}
 breaks:
   schedule: never
   targets: 'db-*'
@@ -29,6 +35,28 @@ breaks:
   batch_size: 1
   reboot: {command: systemctl reboot, check: 'false', timeout: 25s}
 `
+
+// holdAptLocks takes each of apt's locks for a while, as unattended-upgrades does.
+const holdAptLocks = `systemd-run python3 -c 'import fcntl, time
+locks = [open(path, "w") for path in ("/var/lib/apt/lists/lock", "/var/lib/dpkg/lock-frontend")]
+for lock in locks: fcntl.lockf(lock, fcntl.LOCK_EX)
+for lock in locks: time.sleep(12); lock.close()'`
+
+// stopRolloutWithMaintenance begins a maintenance during the first command, and then changes the leader.
+func (r *rig) stopRolloutWithMaintenance() {
+	r.run("salt-1", "spctl start stopped")
+	r.waitFor("the first command", func() bool { return len(r.executionsOf("stopped")) > 0 })
+	first := r.executionsOf("stopped")[0]
+
+	r.run("salt-1", "spctl maintenance on --job stopped --for 1h; spctl cluster transfer-leader")
+	r.run(first.machine, "touch /run/go-on")
+
+	r.runUntilOK("salt-1", "spctl runs stopped --state failed -o name | grep .")
+	r.run(first.machine, "test ! -e /run/go-on; systemctl is-system-running")
+	if ran := r.executionsOf("stopped"); len(ran) != 1 {
+		r.Errorf("the stopped job ran as %v, want one machine", ran)
+	}
+}
 
 // rebootWatcher boots the hosts that shut down, as their firmware would.
 type rebootWatcher struct {
@@ -49,7 +77,7 @@ func roleOf(host string) string { return strings.Split(host, "-")[0] }
 // watchUntil checks that no host goes down before the others of its role are fully up.
 func (w *rebootWatcher) watchUntil(description string, isDone func() bool) {
 	w.Helper()
-	hasEnded := w.pollUntil(time.Now().Add(4*maxWait), func() bool {
+	hasEnded := w.pollUntil(time.Now().Add(8*maxWait), func() bool {
 		for _, host := range without(minions, w.dead...) {
 			if !w.hasShutDown(host) {
 				continue
@@ -61,7 +89,9 @@ func (w *rebootWatcher) watchUntil(description string, isDone func() bool) {
 			}
 			w.shutdowns = append(w.shutdowns, host)
 			w.killHost(host)
-			if roleOf(host) != w.staysDown {
+		}
+		for _, host := range w.dead {
+			if roleOf(host) != w.staysDown && w.canBoot(host) {
 				w.bootHost(host)
 			}
 		}
@@ -103,6 +133,10 @@ func patchAndRebootEveryHost(r *rig) {
 	}()
 	quietJobs := []string{"every-minute", "patch-first", "patch-rest", "patch-nodes", "patch-db"}
 
+	expectPages := r.watchPages()
+	r.stopRolloutWithMaintenance()
+
+	r.runOnEach([]string{"web-1", "web-2"}, holdAptLocks)
 	w := &rebootWatcher{rig: r}
 	r.run("salt-1", "spctl start -y patch-first; spctl start -y patch-db")
 	w.watchUntil("the end of patch night", func() bool {
@@ -114,7 +148,10 @@ func patchAndRebootEveryHost(r *rig) {
 	r.runOnEach(withRPM, "rpm -q linux-firmware-2")
 	r.runOnEach(without(minions, withRPM...), "dpkg -s sample | grep -x 'Version: 2'")
 
+	expectPages()
+
 	r.checkFailedRebootsStopRollouts()
+	expectPages("breaks", "stays-down")
 	if len(r.executionsOf("every-minute")) == 0 {
 		r.Error("the other job has never run")
 	}

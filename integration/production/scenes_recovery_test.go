@@ -16,7 +16,7 @@ done`
 // recoverAndBootLostHosts recovers salt-1. The other hosts boot again, first without a link to it, and then with one.
 func recoverAndBootLostHosts(r *rig) {
 	lost := []string{"salt-2", "salt-3"}
-	due := time.Now().Add(80 * time.Second)
+	due := time.Now().Add(serverBootTime + 45*time.Second)
 	defer r.deployJobs("once", fmt.Sprintf(
 		"once: {schedule: '%s *', targets: 'db-*', command: 'record; sleep 20', retry: {times: 2, delay: 1s}}",
 		due.UTC().Format("5 4 15 2 1")))()

@@ -129,7 +129,6 @@ after-long: {after: long, targets: db-1, command: record}
 	r.checkVersion(newVersion)
 
 	endOutage := r.beginOutage(machines...)
-	r.hasLostTokens = true
 	r.failToRestoreWhileGoingBack()
 	r.follow(upgradePage, "Go back")
 	r.follow(upgradePage, "Update the wrappers")

@@ -33,10 +33,9 @@ const (
 
 // workload is the state of the checks that all scenes share.
 type workload struct {
-	checkedUntil  time.Time // earlier starts of "tick" have been checked
-	outages       []*outage
-	hasLostTokens bool            // so Prometheus has no metrics, and ends its alerts
-	reported      map[string]bool // a fault fails only the first scene that finds it
+	checkedUntil time.Time // earlier starts of "tick" have been checked
+	outages      []*outage
+	reported     map[string]bool // a fault fails only the first scene that finds it
 }
 
 // outage is a period in which machines may miss starts. Its end is zero while it lasts.
@@ -59,6 +58,7 @@ func (r *rig) beginOutage(names ...string) (end func()) {
 
 func (r *rig) startWorkload() {
 	r.logStep("starting the workload")
+	r.shortenAlertDelays()
 	r.writeFile("db-2", "/etc/broken-dump", "")
 	r.deployJobs("workload", workloadJobs)
 	r.workload = workload{checkedUntil: time.Now().Add(time.Second), reported: map[string]bool{}}
@@ -165,7 +165,7 @@ func (r *rig) checkNoRecovery(job, machine, nextJob string) {
 		}
 	}
 	for i, a := range r.pagerAlerts(job) {
-		if a.Status == "resolved" && !(a.isFromPrometheus() && r.hasLostTokens) {
+		if a.Status == "resolved" {
 			r.reportOnce("false recovery in the pager's alert %d: %v", i+1, a.Labels)
 		}
 	}

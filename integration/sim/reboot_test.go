@@ -58,6 +58,7 @@ func patchJob() testJob {
 type bootTraits struct {
 	isContainer   bool
 	ifCode        int           // exit code of reboot.if
+	rebootCode    int           // exit code of reboot.command, unless 0
 	shutdownDelay time.Duration // from the start of reboot.command until the machine is off
 	downtime      time.Duration
 	serviceDelay  time.Duration // from a boot until reboot.check succeeds
@@ -74,6 +75,8 @@ func (m *machine) adaptScript(s commandScript) commandScript {
 	case s.step == "":
 	case s.step == m.traits().hangingStep:
 		s.duration = forever
+	case s.step == stepReboot && m.traits().rebootCode != 0:
+		s.exitCode = m.traits().rebootCode
 	case s.step == stepIf:
 		s.exitCode = m.traits().ifCode
 	case s.step == stepCheck && time.Since(m.bootedAt) < m.traits().serviceDelay:

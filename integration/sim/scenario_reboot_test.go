@@ -180,6 +180,31 @@ func TestRebootTimeoutStopsRollout(t *testing.T) {
 	}
 }
 
+func TestMissingRebootProgramFailsBeforeTimeout(t *testing.T) {
+	traits := bootTraits{rebootCode: 127, shutdownDelay: forever}
+	runScenarioPlan(t, newPatchPlan(1, traits), func(t *testing.T, w *world) {
+		w.startOnAllMachines(patchJobName)
+		w.waitForMoment(stepReboot)
+		began := time.Now()
+
+		w.assertPatchResult(firstMachine, saltpeter.Failed, "127", 1)
+		if took := time.Since(began); took > rebootTimeout/2 {
+			t.Errorf("the machine was held for %s of %s", took, rebootTimeout)
+		}
+		w.assertRolloutStopped()
+	})
+}
+
+func TestRebootSucceedsDespiteLaterMissingProgram(t *testing.T) {
+	traits := healthyTraits
+	traits.rebootCode = 127
+	runScenarioPlan(t, newPatchPlan(1, traits), func(_ *testing.T, w *world) {
+		w.startOnAllMachines(patchJobName)
+
+		w.assertBothRebooted()
+	})
+}
+
 func TestRebootTimeoutIgnoresTimeWithoutLeader(t *testing.T) {
 	for _, fault := range []string{"power-all", "pause-leader"} {
 		t.Run(fault, func(t *testing.T) {

@@ -206,27 +206,31 @@ func (j *jobChecker) mayHang(a *attempt) bool {
 	return count >= 3 || a.keys.every == 0 // the history lacks the skipped starts of a follower
 }
 
-// usualDurationBefore returns a lower limit for the longest of the runs before t that count as usual. Of the runs that
-// may have been reported as hanging, the longest doesn't count.
+// usualDurationBefore returns a lower limit for the longest of the runs before t that count as usual. The longest
+// may not count, unless it was the job's first.
 func (j *jobChecker) usualDurationBefore(t instant) (usual time.Duration) {
-	var longestHang time.Duration
+	var longest time.Duration
 	for _, s := range j.starts {
 		for _, a := range s.attempts {
 			isOdd := func(r result) bool { return r.outcome != succeeded && r.outcome != failed }
 			if a.began < j.checkedFrom || a.ended >= t || a.wasCutShort || slices.ContainsFunc(a.results, isOdd) {
 				continue
 			}
-			var duration time.Duration
-			for _, command := range a.commands {
-				duration = max(duration, command.to-command.from)
-			}
-			if j.mayHang(a) {
-				usual = max(usual, min(duration, longestHang))
-				longestHang = max(longestHang, duration)
+			duration := a.longestCommand()
+			if isFirstSuccess := s == j.starts[0] && s.isFlawless(); !isFirstSuccess {
+				usual = max(usual, min(duration, longest))
+				longest = max(longest, duration)
 			} else {
 				usual = max(usual, duration)
 			}
 		}
 	}
 	return usual
+}
+
+func (a *attempt) longestCommand() (duration time.Duration) {
+	for _, command := range a.commands {
+		duration = max(duration, min(command.to, a.ended)-command.from)
+	}
+	return duration
 }

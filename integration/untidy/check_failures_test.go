@@ -408,14 +408,31 @@ func (j *jobChecker) mayFailDuring(machine string, p period) bool {
 	return false
 }
 
-// longestRunBefore returns an upper limit for the longest of the runs before t that count as usual.
-func (j *jobChecker) longestRunBefore(t instant) (longest time.Duration) {
+// longestRunBefore returns an upper limit for the longest of the runs before t that count as usual. After a first
+// success, one run that took far longer than all others is not usual, whether or not anybody was told.
+func (j *jobChecker) longestRunBefore(t instant) time.Duration {
+	var longest, second, outlier time.Duration
+	firstSuccess := never
 	for _, s := range j.starts {
 		for _, a := range s.attempts {
-			if a.ended <= t && (!a.wasCutShort || a.hasOutcome(lost) || a.began < j.checkedFrom) {
-				longest = max(longest, a.ended-a.began)
+			if a.ended > t || (a.wasCutShort && !a.hasOutcome(lost) && a.began >= j.checkedFrom) {
+				continue
+			}
+			second = max(second, min(longest, a.ended-a.began))
+			if a.ended-a.began > longest {
+				longest = a.ended - a.began
+				outlier = 0
+				if a.began > max(firstSuccess, j.checkedFrom) {
+					outlier = a.longestCommand()
+				}
 			}
 		}
+		if s.isFlawless() {
+			firstSuccess = min(firstSuccess, s.first().ended)
+		}
+	}
+	if outlier > 3*second {
+		return second
 	}
 	return longest
 }

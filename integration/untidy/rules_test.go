@@ -114,16 +114,25 @@ func TestSecondLongRunMakesItsDurationUsualFor35Days(t *testing.T) {
 	s.expect(restOfDay, "is blocked", "ok again")
 }
 
-func TestFailedRunCountsAsUsual(t *testing.T) {
+func TestFailedRunsCountAsUsual(t *testing.T) {
 	s := newHourlyScene(t, jobKeys{notifyAfter: 2})
-	s.failOn("m1")
-	s.runFor(150 * time.Minute)
-	s.failOn()
-	s.expect(restOfDay)
+	for range 2 {
+		s.failOn("m1")
+		s.runFor(150 * time.Minute)
+		s.failOn()
+		s.expect(restOfDay)
+	}
 
 	s.runFor(290 * time.Minute)
 
 	s.expect(day)
+}
+
+func TestFirstSuccessIsUsualHoweverLong(t *testing.T) {
+	s := newQuietWorld(t, 1, jobKeys{every: time.Hour, targets: onM1})
+	s.machines["m1"].takes = 5 * time.Hour
+
+	s.expect(2*day, "is blocked", "ok again")
 }
 
 func TestTimeoutsNeverBecomeUsual(t *testing.T) {

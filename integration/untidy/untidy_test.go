@@ -66,6 +66,8 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 				w.addHealthyJob()
 			case seed%7 == 2:
 				w.addSingleMachineJob()
+			case seed%7 == 3:
+				w.addWaitingJob()
 			}
 
 			violations := findViolations(w.run())

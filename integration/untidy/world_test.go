@@ -153,6 +153,34 @@ func (w *world) addHealthyJob() {
 	w.activateConfig()
 }
 
+// addWaitingJob adds a job whose commands wait for storage: once during a long maintenance, and later without one.
+func (w *world) addWaitingJob() {
+	keys := jobKeys{
+		every: 5 * time.Minute, targets: []string{"steady"}, channels: channelNames[:1], successPercent: 100,
+	}
+	maintenance := &window{job: "sync"}
+	maintenance.from = w.now.Truncate(time.Minute) + w.minutes(12, 30) + 30*time.Second
+	maintenance.to = maintenance.from + w.minutes(40, 90)
+	stored := maintenance.stored()
+	stored.Planned = true
+	stored.FromMillis = origin.Add(maintenance.from).UnixMilli()
+	stored.UntilMillis = origin.Add(maintenance.to).UnixMilli()
+	work := func() time.Duration {
+		switch {
+		case maintenance.contains(w.now + keys.every):
+			return maintenance.to - w.now
+		case w.now > maintenance.to && w.chance(10):
+			return w.minutes(30, 60)
+		default:
+			return 5 * time.Second
+		}
+	}
+	w.jobs = append(w.jobs, &jobHistory{name: "sync", versions: []jobKeys{keys}, work: work})
+	w.activateConfig()
+	w.mustApply(&fsm.SetWindow{Window: stored})
+	w.windows = append(w.windows, maintenance)
+}
+
 // addSingleMachineJob adds a job with long commands on any one machine, so that a lost machine often blocks it.
 func (w *world) addSingleMachineJob() {
 	keys := jobKeys{

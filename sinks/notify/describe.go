@@ -119,7 +119,9 @@ func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
 	c.Reason = ""
 	c.Command = texts.command
 	if c.Over { // the alert is resolved
-		c.Title = texts.resolvedTitle + e.Name
+		if wasRemoved := c.Kind == saltpeter.AlertStopped && c.Title != ""; !wasRemoved {
+			c.Title = texts.resolvedTitle + e.Name
+		}
 		c.Command = ""
 	}
 }

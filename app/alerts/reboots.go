@@ -1,0 +1,30 @@
+package alerts
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// withoutReboots leaves out the findings that exist only because a job is rebooting the hosts of nodes.
+func withoutReboots(checks []api.Check, status *api.Cluster, view *fsm.View) []api.Check {
+	rebooting := view.RebootingNodes()
+	if len(rebooting) == 0 {
+		return checks
+	}
+
+	hasOtherFault := slices.ContainsFunc(status.Members, func(m api.ClusterMember) bool {
+		return (m.State == "unreachable" || m.Stuck != "") && !slices.Contains(rebooting, m.Name)
+	})
+	masters := slices.DeleteFunc(view.Nodes(), func(n fsm.NodeRecord) bool { return !n.Salt })
+	rebootsAllMasters := len(masters) > 0 && !slices.ContainsFunc(masters, func(n fsm.NodeRecord) bool {
+		return !slices.Contains(rebooting, n.Name)
+	})
+	return slices.DeleteFunc(slices.Clone(checks), func(c api.Check) bool {
+		lacksReserve := c.Alert != nil && c.Alert.Kind == saltpeter.AlertQuorum
+		return slices.Contains(rebooting, c.Node) || (lacksReserve && !hasOtherFault) ||
+			(c.Check == "salt" && rebootsAllMasters)
+	})
+}

@@ -1,0 +1,65 @@
+package alerts
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// beginReboot lets a job reboot a machine, and returns the number of its run.
+func beginReboot(store *apptest.Store, machine, host string) uint64 {
+	run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "patch", Key: "k"}}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{machine}})
+	launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
+	ref := saltpeter.TargetRef{Run: run}
+	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, Host: host, InitStart: "1"}
+	for _, nonce := range []saltpeter.Nonce{{1}, {2}} {
+		store.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Sight: wrapper}})
+		result := []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}
+		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
+	}
+	return run
+}
+
+func TestNodeIsNotMissedWhileItsHostReboots(t *testing.T) {
+	missed := []string{"node[ops]", "quorum[ops]"}
+	for name, test := range map[string]struct {
+		machine, host      string
+		during, afterwards []string
+	}{
+		"by its name":         {"n1", "other", nil, missed},
+		"by its host name":    {"salt-1.example.org", "host-n1", nil, missed},
+		"another node's host": {"n2", "host-n1", missed, nil},
+		"an ordinary machine": {"web-1", "web-1", missed, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				patch := apptest.NewJob("patch")
+				patch.Reboot = &saltpeter.Reboot{Command: "go down"}
+				r := newLeaderRig(t, patch)
+				status := api.Cluster{Leader: "n3", Voters: 3}
+				for _, node := range []string{"n1", "n2", "n3"} {
+					r.store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: node, Name: node, Host: "host-" + node}})
+					status.Members = append(status.Members, api.ClusterMember{Member: api.Member{ID: node, Name: node}})
+				}
+				status.Members[0].State = "unreachable"
+				r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) { return status, nil }
+				run := beginReboot(r.store, test.machine, test.host)
+
+				r.lead()
+
+				r.expect(15*time.Minute, test.during...)
+				end := saltpeter.TargetEnd{From: saltpeter.Started, State: saltpeter.Failed, Step: saltpeter.StepBoot}
+				r.store.MustApply(&fsm.EndTargets{Run: run, Ends: []saltpeter.TargetEnd{end}})
+				r.expect(2*time.Minute, test.afterwards...)
+			})
+		})
+	}
+}
