@@ -207,6 +207,10 @@ type Schedule struct {
 	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
 	// PackedDays reports whether Except contains a compressed list of days, which older versions can't read.
 	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
+
+	// More holds the entries after the first if "schedule" is a list, as one line of seven fields each. It is a string
+	// so that schedules can be compared.
+	More string `json:"more,omitempty" since:"51,a list of schedules"`
 }
 
 // Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value

@@ -32,7 +32,7 @@ const (
 type yamlDecoder struct {
 	src        *sourceFile
 	rep        *problemReport
-	cache      map[*yaml.Node]yamlValueWithSize // each node is decoded once, however many aliases refer to it
+	cache      map[*yaml.Node]yamlValueWithSize // an anchor is decoded once, however many aliases refer to it
 	inProgress map[*yaml.Node]bool              // the nodes being decoded, to detect an anchor that contains itself
 	mergedKeys int                              // the number of keys that merges have copied so far
 }
@@ -93,7 +93,10 @@ func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) yamlValueWith
 		out = d.rejectNode(n, path, "use fewer anchors", "expanding its aliases adds more than %s",
 			units.FormatSize(maxAliasedBytes))
 	}
-	d.cache[n] = out
+	if n.Anchor != "" {
+		d.cache[n] = out
+	}
+	n.Content = nil // frees the parser's tree, which is many times the size of the file
 	return out
 }
 

@@ -103,10 +103,5 @@ const droppedNegationText = "begins with a ! that YAML drops, which reverses the
 
 // hasDroppedNegation reports whether the value is written as "! command". To YAML, that is an empty tag.
 func (v *yamlValue) hasDroppedNegation() bool {
-	line := v.src.line(v.line)
-	if !strings.Contains(line, "! ") {
-		return false
-	}
-	chars := []rune(line)
-	return v.charCol >= 1 && v.charCol < len(chars) && chars[v.charCol-1] == '!' && chars[v.charCol] == ' '
+	return strings.HasPrefix(v.src.line(v.line)[v.src.byteOffsetOfChar(v.line, v.charCol-1):], "! ")
 }

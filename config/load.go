@@ -72,7 +72,7 @@ func Load(dir string) *Result {
 func Parse(files []File) *Result { return new(parseCache).parse(files) }
 
 // ParseUntrusted is like [Parse], but looks up none of the paths and host names in the files. The result then reveals
-// nothing about this host, but must not be activated.
+// nothing about this host, but must not be activated. Its problems are limited in number.
 func ParseUntrusted(files []File) *Result { return (&parseCache{isUntrusted: true}).parse(files) }
 
 func (c *parseCache) parse(files []File) *Result {
@@ -85,6 +85,7 @@ func (c *parseCache) parse(files []File) *Result {
 	}
 	for i, f := range files {
 		switch {
+		case c.isUntrusted && len(problems)*problemBytes > maxUntrustedMessageBytes: // no more would be shown
 		case !isConfigFile(f.Name) || strings.ContainsRune(f.Name, '/'):
 			addError(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
 		case len(f.Data) > maxFileSize:

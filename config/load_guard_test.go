@@ -73,11 +73,11 @@ func TestLoadRejectsOversizedValueEarly(t *testing.T) {
 	}
 }
 
-func TestColumnCursorSeek(t *testing.T) {
-	var c byteOffsetCache
-	for _, line := range []string{strings.Repeat("aé", maxShownLineLen), strings.Repeat("€b", maxShownLineLen)} {
+func TestByteOffsetsInLongLines(t *testing.T) {
+	src := newSourceFile("a.yaml", strings.Repeat("aé", maxShownLineLen)+"\n\n"+strings.Repeat("€b", 256))
+	for i, line := range src.lines {
 		for _, chars := range []int{3, 3, 500, 7, -1, 10 * maxShownLineLen, 8} {
-			if got, want := c.byteOffsetOfChar(line, chars), byteOffset(line, chars); got != want {
+			if got, want := src.byteOffsetOfChar(i+1, chars), byteOffset(line, chars); got != want {
 				t.Errorf("byte offset of character %d = %d, want %d", chars, got, want)
 			}
 		}

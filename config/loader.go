@@ -24,6 +24,7 @@ type parsedFile struct {
 
 	data       []byte
 	hasContent bool // the file is not empty
+	mergedKeys int  // how many keys its merges have copied
 
 	// mayHideMaintenance is true if a part of the file was rejected, and that part may put something under maintenance.
 	mayHideMaintenance bool
@@ -37,8 +38,9 @@ type parsedFile struct {
 }
 
 // parseFile parses one configuration file and splits it into sections and jobs.
-func parseFile(f File) *parsedFile {
+func parseFile(f File, isUntrusted bool) *parsedFile {
 	p := &parsedFile{data: f.Data}
+	p.isUntrusted = isUntrusted
 	p.parse(f)
 	return p
 }
@@ -97,7 +99,9 @@ func (p *parsedFile) parseYAMLFile(src *sourceFile) {
 	}
 	p.hasContent = true
 
-	top := newYAMLDecoder(src, &p.problemReport).decodeDocument(root)
+	decoder := newYAMLDecoder(src, &p.problemReport)
+	top := decoder.decodeDocument(root)
+	p.mergedKeys = min(decoder.mergedKeys, maxMergedKeys)
 	switch {
 	case top.kind == kindNull && p.errorCount > errorsBefore: // the whole document was already rejected
 		return
@@ -107,6 +111,9 @@ func (p *parsedFile) parseYAMLFile(src *sourceFile) {
 		return
 	}
 	for _, entry := range top.fields {
+		if p.mustStop() {
+			return
+		}
 		p.addTopLevelEntry(entry)
 	}
 }
@@ -186,6 +193,10 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 
 	// Read the jobs, and check the references to them.
 	allJobs := l.readJobsInto(out, settings, cache)
+	if l.mustStop() { // the other checks would miss the jobs that were not read
+		out.Problems = l.problems
+		return out
+	}
 	knownNames := l.collectMaintenanceNames(out.Jobs, settings) // of all jobs and groups
 	warnUnknownTakenOverGroups(&l.problemReport, configSection, knownNames.groups)
 	l.checkDependencies(allJobs)
@@ -234,6 +245,9 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 
 	var allJobs []*saltpeter.Job
 	for i, entry := range l.entries {
+		if l.mustStop() {
+			break
+		}
 		l.guard.setCurrentFile(entry.key.src.name)
 		entry.readJobIfNotCached(settings, schedules)
 		cache.reportProgress(i+1, len(l.entries), percentAlreadyDone)
@@ -245,6 +259,10 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 			out.targetsPos[entry.name] = entry.targetsPos
 		} else {
 			out.Refused = append(out.Refused, entry.name)
+		}
+		l.addExpansion(entry.key.src.name, estimateJobBytes(entry.job))
+		if l.isUntrusted {
+			entry.report = problemReport{} // no later load uses this cache
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })

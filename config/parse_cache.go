@@ -40,13 +40,20 @@ func (c *parseCache) parseAndValidate(
 	const percentAlreadyDone = 0 // parsing is the first half of the load
 	parsedFiles := make(map[string]*parsedFile, len(files))
 	for i, f := range files {
+		if l.mustStop() {
+			break
+		}
 		watchdog.setCurrentFile(f.Name) // so that a timeout or a panic can be blamed on this file
 		parsed := c.files[f.Name]
 		if parsed == nil || !bytes.Equal(parsed.data, f.Data) {
-			parsed = parseFile(f)
+			parsed = parseFile(f, c.isUntrusted)
 		}
 		parsedFiles[f.Name] = parsed
 		l.addFile(parsed)
+		l.addExpansion(f.Name, jobBytes+parsed.mergedKeys*mergedKeyBytes)
+		if c.isUntrusted {
+			parsed.problemReport = problemReport{} // no later load uses this cache
+		}
 		c.reportProgress(i+1, len(files), percentAlreadyDone)
 	}
 
@@ -59,7 +66,7 @@ func (c *parseCache) parseAndValidate(
 	}
 	c.files = parsedFiles
 	for _, f := range files {
-		if parsedFiles[f.Name].definesSomething() {
+		if parsed := parsedFiles[f.Name]; parsed != nil && parsed.definesSomething() {
 			result.UsedFiles = append(result.UsedFiles, f.Name)
 		}
 	}

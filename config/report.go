@@ -33,6 +33,7 @@ type problemReport struct {
 	suggestionCount int  // number of "did you mean" searches so far
 	isLegacy        bool // the files seem to be written for this program's predecessor, the Python Saltpeter
 	isUntrusted     bool // the files must not make this host look up a path or a name
+	usage           untrustedUsage
 }
 
 // problemDedupKey holds the parts of a problem that must be equal for it to count as a duplicate.
@@ -120,7 +121,7 @@ func (r *problemReport) addProblem(p saltpeter.Problem) {
 	}
 	// Check for a duplicate first, so that it doesn't count toward the limit of its YAML key.
 	isDuplicate := r.seen[problemDedupKey{p.File, p.Line, p.Col, p.Message}]
-	if isDuplicate {
+	if isDuplicate || r.isFullFor(&p) {
 		return
 	}
 	if r.suppressExcessProblem(p) {
@@ -132,7 +133,7 @@ func (r *problemReport) addProblem(p saltpeter.Problem) {
 // appendOnce appends a problem unless the report already has the same message at the same position.
 func (r *problemReport) appendOnce(p saltpeter.Problem) {
 	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
-	if r.seen[key] {
+	if r.seen[key] || !r.admitProblem(&p) {
 		return
 	}
 	if r.seen == nil {
@@ -149,6 +150,7 @@ func (r *problemReport) merge(other *problemReport) {
 	}
 	r.suspects = append(r.suspects, other.suspects...)
 	r.errorCount += other.errorCount
+	r.usage.errors = max(r.usage.errors, other.usage.errors) // if the other has stopped reading, so must r
 	r.isLegacy = r.isLegacy || other.isLegacy
 }
 

@@ -17,7 +17,8 @@ type sourceFile struct {
 	lines     []string // without line breaks
 	lineEnds  []string // the line break that ends each line
 	asciiOnly bool     // the file has only ASCII characters
-	offsets   byteOffsetCache
+	// charOffsets holds the byte offset of every charsPerOffset-th character of a long line, by line number.
+	charOffsets map[int][]int
 }
 
 func newSourceFile(name, text string) *sourceFile {
@@ -122,12 +123,12 @@ func (p sourcePosition) sourceLine() string {
 // found the scalar. Both count from 1, and charCol is in characters.
 func (s *sourceFile) locateScalar(line, charCol int, text string) sourcePosition {
 	lineText := s.line(line)
-	offset := s.offsets.byteOffsetOfChar(lineText, charCol-1)
+	offset := s.byteOffsetOfChar(line, charCol-1)
 	rest := lineText[offset:]
 	pos := sourcePosition{src: s, line: line, col: offset + 1}
 
 	// Search for the text, because an anchor, a tag or a quote may come before it.
-	textOffset := strings.Index(rest, text)
+	textOffset := strings.Index(rest[:min(len(rest), len(text)+maxShownLineLen)], text)
 	if text == "" || textOffset < 0 {
 		pos.length = len(strings.TrimRight(rest, " \t")) // underline the rest of the line instead
 		return pos
@@ -138,28 +139,28 @@ func (s *sourceFile) locateScalar(line, charCol int, text string) sourcePosition
 	return pos
 }
 
-// byteOffsetCache converts character offsets in a line to byte offsets. It remembers the last result, so that locating
-// all items of a long one-line list takes linear time.
-type byteOffsetCache struct {
-	line  string // the line of the last conversion
-	chars int    // the character offset that was converted last
-	bytes int    // the byte offset that it corresponds to
-}
+const charsPerOffset = 256
 
-// byteOffsetOfChar converts a character index in line to a byte offset.
-func (c *byteOffsetCache) byteOffsetOfChar(line string, charIndex int) int {
-	if len(line) <= maxShownLineLen {
-		return byteOffset(line, charIndex) // a short line is not worth caching
+// byteOffsetOfChar converts a character index in line n to a byte offset. Only its first call for a line takes longer
+// with the line's length, which matters for JSON on one line.
+func (s *sourceFile) byteOffsetOfChar(n, charIndex int) int {
+	line := s.line(n)
+	if charIndex < charsPerOffset || line == "" {
+		return byteOffset(line, charIndex)
 	}
 
-	// Continue counting from the last result. Start over for another line or an earlier character.
-	charIndex = max(charIndex, 0)
-	if line != c.line || charIndex < c.chars {
-		*c = byteOffsetCache{line: line}
+	offsets := s.charOffsets[n]
+	if offsets == nil {
+		for offset := 0; offset < len(line); offset += byteOffset(line[offset:], charsPerOffset) {
+			offsets = append(offsets, offset)
+		}
+		if s.charOffsets == nil {
+			s.charOffsets = map[int][]int{}
+		}
+		s.charOffsets[n] = offsets
 	}
-	c.bytes += byteOffset(line[c.bytes:], charIndex-c.chars)
-	c.chars = charIndex
-	return c.bytes
+	i := min(charIndex/charsPerOffset, len(offsets)-1)
+	return offsets[i] + byteOffset(line[offsets[i]:], charIndex-i*charsPerOffset)
 }
 
 // byteOffset converts a character offset in line to a byte offset.

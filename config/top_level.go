@@ -46,11 +46,12 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	case isMisspelledSection:
 		p.rejectMisspelledSection(f)
 	default:
-		first := len(p.problems)
-		p.reportNonJob(f)
-		for i := first; i < len(p.problems); i++ {
-			p.problems[i].Ignored = !isUsedTemplate(f)
+		var own parsedFile
+		own.reportNonJob(f)
+		for i := range own.problems {
+			own.problems[i].Ignored = !isUsedTemplate(f)
 		}
+		p.merge(&own.problemReport)
 		p.suspectTyposInNonJob(f)
 	}
 }

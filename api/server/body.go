@@ -69,7 +69,9 @@ func requireJSONContentType(contentType string) error {
 	}
 }
 
-// decodeJSONObject decodes raw into the struct *dst. It decodes each key separately, so that the error can list all
+const maxBodyProblems = 100
+
+// decodeJSONObject decodes raw into the struct *dst. It decodes each key separately, so that the error can list the
 // unknown keys and invalid values.
 func decodeJSONObject(raw []byte, dst any) error {
 	var object map[string]json.RawMessage
@@ -80,6 +82,9 @@ func decodeJSONObject(raw []byte, dst any) error {
 	bodyErr := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
 	fields := fieldsByJSONKey(dst)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
+		if len(bodyErr.Problems) == maxBodyProblems {
+			break
+		}
 		field, known := fields[key]
 		if !known {
 			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{

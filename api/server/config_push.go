@@ -2,6 +2,10 @@ package server
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -13,6 +17,9 @@ const maxConfigPushSize = 64 << 20
 
 // maxRestrictedPushSize takes its place for a user who is no admin.
 const maxRestrictedPushSize = 16 << 20
+
+// previewStallTimeout is how long such a user's upload may pause, because other previews wait for it.
+const previewStallTimeout = 10 * time.Second
 
 // getConfigSource responds with the source of the active configuration: the nodes' own files, or files that a user
 // pushed. The response also shows which nodes have files that match the active configuration.
@@ -44,7 +51,7 @@ func (c *apiCall) getConfigSource() error {
 // that are already active changes nothing. A dry run needs only read access.
 func (c *apiCall) pushConfig() error {
 	if c.caller.role < permissions[NeedCluster].minRole {
-		return c.previewConfigRestricted()
+		return c.respondOrError(c.previewConfigRestricted())
 	}
 	if err := c.authorize(NeedCluster); err != nil {
 		return err
@@ -53,32 +60,39 @@ func (c *apiCall) pushConfig() error {
 	if err := c.decodeBodyWithLimit(&body, maxConfigPushSize); err != nil {
 		return err
 	}
-	return c.respondToPush(&body, api.ConfigPush{Files: body.Files, DryRun: body.DryRun})
+	return c.respondOrError(c.push(&body, api.ConfigPush{Files: body.Files, DryRun: body.DryRun}))
 }
 
-// previewConfigRestricted serves a dry run for a user who is no admin, and refuses a real push.
-func (c *apiCall) previewConfigRestricted() error {
-	var body api.PushBody
-	if err := c.decodeBodyWithLimit(&body, maxRestrictedPushSize); err != nil {
-		return err
-	}
-	if !body.DryRun {
-		return c.authorize(NeedCluster)
-	}
-
+// previewConfigRestricted does a dry run for a user who is no admin, and refuses a real push.
+func (c *apiCall) previewConfigRestricted() (any, error) {
+	busy := saltpeter.Errorf(saltpeter.CodeTooMany, "the preview has waited too long for its turn and its upload").
+		WithHint("try again, or use another node")
 	select {
 	case c.srv.previewSlot <- struct{}{}:
 		defer func() { <-c.srv.previewSlot }()
 	case <-c.ctx().Done():
-		return c.ctx().Err()
+		return nil, busy
 	}
-	return c.respondToPush(&body, api.ConfigPush{Files: body.Files, DryRun: true, Restricted: true})
+
+	var body api.PushBody
+	upload := *c.r // net/http needs the original body to finish the request
+	upload.Body = io.NopCloser(&deadlineBodyReader{c, c.r.Body, previewStallTimeout})
+	c.r = &upload
+	if err := c.decodeBodyWithLimit(&body, maxRestrictedPushSize); errors.Is(err, context.DeadlineExceeded) {
+		return nil, busy
+	} else if err != nil {
+		return nil, err
+	}
+	if !body.DryRun {
+		return nil, c.authorize(NeedCluster)
+	}
+	return c.push(&body, api.ConfigPush{Files: body.Files, DryRun: true, Restricted: true})
 }
 
-func (c *apiCall) respondToPush(body *api.PushBody, push api.ConfigPush) error {
+func (c *apiCall) push(body *api.PushBody, push api.ConfigPush) (any, error) {
 	// From is the revision that the files are based on. Only a dry run may omit it.
 	if body.From == nil && !body.DryRun {
-		return invalidFieldError("from", "is missing",
+		return nil, invalidFieldError("from", "is missing",
 			"the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
 	if body.From != nil {
@@ -87,7 +101,7 @@ func (c *apiCall) respondToPush(body *api.PushBody, push api.ConfigPush) error {
 
 	result, err := c.node.PushConfig(c.ctx(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
-	return c.respondOrError(result, err)
+	return result, err
 }
 
 // revertToLocalConfigFiles replaces a configuration that a user pushed through the API with the nodes' own files.

@@ -87,19 +87,26 @@ func (c *apiCall) restoreSnapshot() error {
 		return err
 	}
 	defer release()
-	result, err := c.srv.cfg.Backups.Restore(c.ctx(), c.actor, &deadlineBodyReader{c: c},
+	result, err := c.srv.cfg.Backups.Restore(c.ctx(), c.actor, &deadlineBodyReader{c, c.r.Body, bodyTimeout},
 		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
 	c.resetWriteDeadline() // beginStream removed the deadline
 	return c.respondOrError(result, err)
 }
 
-// deadlineBodyReader reads the request body with a new deadline for each read.
-type deadlineBodyReader struct{ c *apiCall }
+// deadlineBodyReader reads the request body with a new deadline for each read, until the call ends.
+type deadlineBodyReader struct {
+	c       *apiCall
+	body    io.Reader
+	timeout time.Duration
+}
 
 func (r *deadlineBodyReader) Read(p []byte) (int, error) {
+	if err := r.c.ctx().Err(); err != nil {
+		return 0, err
+	}
 	rc := http.NewResponseController(r.c.w)
-	if err := ignoreErrNotSupported(rc.SetReadDeadline(time.Now().Add(bodyTimeout))); err != nil {
+	if err := ignoreErrNotSupported(rc.SetReadDeadline(time.Now().Add(r.timeout))); err != nil {
 		return 0, fmt.Errorf("read body: %w", err)
 	}
-	return r.c.r.Body.Read(p)
+	return r.body.Read(p)
 }

@@ -1,0 +1,78 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// repeatNumbered joins n copies of format, each with its own number.
+func repeatNumbered(format string, n int) string {
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, format, i)
+	}
+	return b.String()
+}
+
+func TestUntrustedFilesGetFewMessagesAndTheSameVerdict(t *testing.T) {
+	const n = 6000
+	harmless := repeatNumbered("j%d: {schedule: never, targets: a, command: 'pg_dump db | gzip'}\n", n)
+	for name, text := range map[string]string{
+		"errors in jobs":          repeatNumbered("j%d: {schedule: x, targets: a, command: c}\n", n),
+		"errors at the top level": repeatNumbered("j%d: 1\n", n),
+		"ignored entries":         repeatNumbered("j%d: {x: 1}\n", n),
+		"only remarks":            harmless,
+		"an error after remarks":  harmless + "z: {schedule: x, targets: a, command: c}\n",
+		"a typo after remarks":    harmless + "z: {schedule: never, targets: a, command: c, timeot: 5}\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			files := []File{{"a.yaml", []byte(text)}}
+
+			got, full := ParseUntrusted(files), Parse(files)
+
+			if len(got.Problems) > n/3 || !strings.Contains(got.String(), "further problems are not shown") {
+				t.Errorf("got %d of %d problems, want fewer and a notice", len(got.Problems), len(full.Problems))
+			}
+			if got.OK() != full.OK() || (got.OK() && len(got.Jobs) != len(full.Jobs)) {
+				t.Errorf("got %s, want the verdict of %s", got.Summary(), full.Summary())
+			}
+			got.RejectIgnored()
+			full.RejectIgnored()
+			if got.OK() != full.OK() {
+				t.Errorf("a strict check passes: %v, want %v", got.OK(), full.OK())
+			}
+		})
+	}
+}
+
+func TestUntrustedFilesShareOneLimitOnExpansion(t *testing.T) {
+	var files []File
+	for i := range 100 {
+		job := "j%d: &j {schedule: never, targets: a, command: c, notes: " + strings.Repeat("x", 7000) + "}\n"
+		text := fmt.Sprintf(job, i) + repeatNumbered("j"+strconv.Itoa(i)+"-%d: *j\n", 400)
+		files = append(files, File{fmt.Sprint(i, ".yaml"), []byte(text)})
+	}
+
+	r := ParseUntrusted(files)
+
+	if r.Counts.Errors != 1 || len(r.Jobs) > 20_000 || !strings.Contains(r.String(), "expand to more than 256") {
+		t.Errorf("read %d jobs: %s", len(r.Jobs), r.Summary())
+	}
+}
+
+// The two layouts should take about the same time.
+func BenchmarkLoadJSON(b *testing.B) {
+	const job = `"j%d": {"targets": "a", "command": "test ! -e \"/café\"", "schedule": "@daily"},`
+	for name, separator := range map[string]string{"many lines": "\n", "one line": " "} {
+		text := "{" + repeatNumbered(job+separator, 10_000) + `"saltpeter_config": {}}`
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				if r := loadYAML(text); !r.OK() {
+					b.Fatal(r.Summary())
+				}
+			}
+		})
+	}
+}
