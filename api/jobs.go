@@ -194,6 +194,8 @@ type JobRetry struct {
 type Schedule struct {
 	// Expr has seven fields: second, minute, hour, day of month, month, day of week and year.
 	Expr string `json:"expr"`
+	// Entries lists all expressions if the job has several. Expr and Written are then the first.
+	Entries []string `json:"entries,omitempty"`
 	// Written is the schedule as the user wrote it, if the job's definition uses a short form.
 	Written  string `json:"written,omitempty"`
 	Timezone string `json:"timezone"`

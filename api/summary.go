@@ -28,7 +28,7 @@ type JobSummary struct {
 	Next     Time   `json:"next"`
 	Words    string `json:"words"`    // the schedule in English
 	Timezone string `json:"timezone"` // the schedule's time zone
-	Expr     string `json:"expr"`     // the schedule expression
+	Expr     string `json:"expr"`     // the schedule expression, or the first of several
 	// NextPlanned is like Next, but for manual starts that users requested for a later time.
 	NextPlanned Time `json:"next_planned,omitempty"`
 

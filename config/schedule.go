@@ -10,12 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// A job's schedule is written either as one cron expression, or as a separate key for each cron field:
+// A job's schedule is written as one cron expression or a list of them, or with a key for each cron field:
 //
 //	schedule: "30 2 * * 1-5"
 //	{min: 30, hour: 2, dom: "*", mon: "*", dow: 1-5}
 //
-// This file reads both forms and the keys that modify them. Package cronexpr then parses and compiles the text.
+// This file reads these forms and the keys that modify them. Package cronexpr then parses and compiles the text.
 
 // scheduleFields lists the job keys that each hold one cron field. "dom" is the day of the month, and "dow" is the day
 // of the week.
@@ -52,6 +52,7 @@ type scheduleReader struct {
 	*mapReader // reads the job's YAML mapping and reports problems
 	*scheduleCompiler
 	keyFields map[string]yamlField // the schedule keys read so far, by name, for finding the position of an error
+	entries   []yamlField          // the items of the "schedule" key, if it is a list
 	failed    bool                 // the schedule has an error that makes it unusable
 }
 
@@ -74,6 +75,9 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 		s.reportScheduleError(err)
 	}
 
+	if len(s.entries) > 0 {
+		return s.compileEntries(input, loc)
+	}
 	if hasScheduleKey && input.expr == "" {
 		return saltpeter.Schedule{} // there is no expression to compile
 	}
@@ -102,13 +106,22 @@ func (s *scheduleReader) readCronExpression(input *scheduleInput) (hasKey bool) 
 		}
 	}
 
+	if f.val.kind == kindList {
+		s.readEntries(f)
+	} else {
+		input.expr = s.readExpression(f)
+	}
+	return true
+}
+
+// readExpression returns the text of a cron expression. It returns "" after reporting an error.
+func (s *scheduleReader) readExpression(f yamlField) string {
 	if f.val.isListOrMap() || strings.TrimSpace(f.val.text) == "" {
 		s.reject(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro",
 			f.val.describe())
-		return true
+		return ""
 	}
-	input.expr = s.fixLookalikeChars(f, f.val.text)
-	return true
+	return s.fixLookalikeChars(f, f.val.text)
 }
 
 // readCronFields reads a schedule that is written as separate keys, such as "min" and "hour", into input.
@@ -266,8 +279,12 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 		if input.every != "" || input.except != "" {
 			keys = "the schedule, every and except"
 		}
+		subject := "the job"
+		if len(s.entries) > 1 {
+			subject = "this entry"
+		}
 		s.warnIgnored(s.firstPresentField("dom", "schedule"), "",
-			"the job is never due: no day matches all of %s", keys)
+			"%s is never due: no day matches all of %s", subject, keys)
 	}
 
 	fields := result.fields
@@ -341,9 +358,12 @@ func (s *scheduleReader) reportFieldError(fieldErr cronexpr.FieldError) {
 
 	// If the user wrote the schedule in words, such as "every day", suggest the cron expression.
 	hint := fieldErr.Hint
-	if f.name == "schedule" && f.val != nil {
+	if trimListIndex(f.name) == "schedule" && f.val != nil {
 		if suggestion := suggestSchedule(f.val.text); suggestion != "" {
 			hint = "write schedule: '" + suggestion + "'"
+			if len(s.entries) > 0 {
+				hint = "write '" + suggestion + "'"
+			}
 		}
 	}
 	s.errorf(pos, s.keyPath(f.name), hint, "%s", message)

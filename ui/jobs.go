@@ -3,6 +3,7 @@ package ui
 import (
 	"context"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
@@ -126,7 +127,9 @@ func (p *page) ScheduleText(j *api.JobSummary) string {
 	if text == "" {
 		return j.Expr
 	}
-	hasTimeOfDay := strings.Contains(text, ":") && !strings.HasPrefix(text, "every minute")
+	hasTimeOfDay := slices.ContainsFunc(strings.Split(text, "; "), func(entry string) bool {
+		return strings.Contains(entry, ":") && !strings.HasPrefix(entry, "every minute")
+	})
 	lacksZone := j.Timezone != "" && !strings.Contains(text, j.Timezone)
 	if hasTimeOfDay && lacksZone {
 		// Insert the zone before any clause about days, so that it stays next to the time.

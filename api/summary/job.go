@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
@@ -71,7 +72,8 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Group:       job.Group,
 		Description: job.Description,
 		Schedule: api.Schedule{
-			Expr:     formatSchedule(&job.Schedule),
+			Expr:     cronexpr.FieldsOf(&job.Schedule).Expr(),
+			Entries:  cronexpr.EntriesOf(&job.Schedule),
 			Written:  job.Schedule.Written,
 			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"),
 			DayMatch: formatCronDayOperator(job.Schedule.MatchAny),
@@ -238,10 +240,6 @@ func KnownFailureOf(k *saltpeter.KnownFailure) *api.Known {
 		return nil
 	}
 	return &api.Known{By: k.Actor, Remark: k.Remark, Since: api.Time(k.Millis), Until: api.Time(k.UntilMillis)}
-}
-
-func formatSchedule(s *saltpeter.Schedule) string {
-	return s.Sec + " " + s.Min + " " + s.Hour + " " + s.Dom + " " + s.Mon + " " + s.Dow + " " + s.Year
 }
 
 func formatCronDayOperator(matchAny bool) string {

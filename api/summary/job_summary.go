@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -35,7 +36,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		Next:        j.nextStart,
 		Words:       describeTriggers(j.Job, scheduleText, !scheduleHasEnded),
 		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
-		Expr:        formatSchedule(&j.Job.Schedule),
+		Expr:        cronexpr.FieldsOf(&j.Job.Schedule).Expr(),
 		Targets:     j.machineCount,
 		Recent:      recentStarts(j.history.Recent, s.latestSkipRecords(j.Job.Name, maxRecentStarts)),
 	}

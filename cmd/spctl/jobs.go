@@ -183,13 +183,20 @@ func commandField(command, function string) field {
 	return field{"Command", command}
 }
 
+func expressionsOf(s *api.Schedule) []string {
+	if len(s.Entries) > 0 {
+		return s.Entries
+	}
+	return []string{s.Expr}
+}
+
 // scheduleText returns a job's schedule in words, followed by its cron expression and time zone.
 func scheduleText(s *api.Schedule) string {
 	// Words is the schedule in English, and Written is the user's short form. "never" has no real expression to show.
 	if s.Words == cronexpr.Never || s.Written == cronexpr.Never {
 		return s.Words
 	}
-	line := s.Words + " · " + s.Expr + " · " + s.Timezone
+	line := s.Words + " · " + strings.Join(expressionsOf(s), "; ") + " · " + s.Timezone
 	if s.DayMatch == "or" {
 		line += " · day_match: or"
 	}

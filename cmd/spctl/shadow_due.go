@@ -124,7 +124,7 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	if err != nil {
 		return nil
 	}
-	_, schedule, err := cronexpr.Parse(s.Expr, cronexpr.Options{Location: loc, Or: s.DayMatch == "or"})
+	schedule, err := cronexpr.ParseList(expressionsOf(s), cronexpr.Options{Location: loc, Or: s.DayMatch == "or"})
 	if err != nil {
 		return nil
 	}

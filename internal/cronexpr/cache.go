@@ -2,6 +2,7 @@ package cronexpr
 
 import (
 	"math"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -39,14 +40,31 @@ func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
 	if err != nil {
 		return invalidSchedule(err)
 	}
-	fields := Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
 	// The configuration has already warned if the job doesn't say how its day fields combine.
 	opts := Options{Location: loc, Or: s.MatchAny, And: !s.MatchAny, Every: s.Every, Except: s.Except}
-	compiled, err := Compile(fields, opts)
+	var compiled *Schedule
+	if entries := EntriesOf(s); entries != nil {
+		compiled, err = ParseList(entries, opts)
+	} else {
+		compiled, err = Compile(FieldsOf(s), opts)
+	}
 	if err != nil {
 		return invalidSchedule(err)
 	}
 	return compiled
+}
+
+// FieldsOf returns the fields of a job's schedule, or of its first entry if it is a list.
+func FieldsOf(s *saltpeter.Schedule) Fields {
+	return Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
+}
+
+// EntriesOf returns the expressions of a job's schedule if it has several, or else nil.
+func EntriesOf(s *saltpeter.Schedule) []string {
+	if s.More == "" {
+		return nil
+	}
+	return strings.Split(FieldsOf(s).Expr()+"\n"+s.More, "\n")
 }
 
 // invalidSchedule returns a Schedule that is never due and whose Err method returns err.

@@ -126,6 +126,11 @@ func (s *Schedule) ExcludesDay(t time.Time) bool {
 
 // skipReasonOn is like SkipReason, for a date in the schedule's time zone. s.filter must not be nil.
 func (s *Schedule) skipReasonOn(year int, month time.Month, day int) string {
+	for _, entry := range s.entries { // the list itself matches no day
+		if reason := entry.skipReasonOn(year, month, day); reason != "" {
+			return reason
+		}
+	}
 	if year < minYear || year > maxYear {
 		return ""
 	}

@@ -22,7 +22,14 @@ func (s *Schedule) describe() string {
 	if s.fields == macros[Never] { // the fields that the expression "never" expands to
 		return Never
 	}
-	description := cmp.Or(s.describeInWordsIfSimple(), s.fields.shortestExpr())
+	return s.describeFields() + s.describeOptions()
+}
+
+func (s *Schedule) describeFields() string {
+	return cmp.Or(s.describeInWordsIfSimple(), s.fields.shortestExpr())
+}
+
+func (s *Schedule) describeOptions() (description string) {
 	if s.filter != nil { // Options.Every or Options.Except restricts the days
 		description += s.filter.describe()
 	}

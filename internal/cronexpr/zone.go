@@ -33,6 +33,9 @@ const (
 // NextUnix is like Next, but takes and returns Unix seconds. It returns false if the schedule is never due again. It
 // allocates only to look up a UTC offset that is not cached.
 func (s *Schedule) NextUnix(after int64) (int64, bool) {
+	if s.entries != nil {
+		return s.nextOfEntries(after)
+	}
 	if after > s.lastWallSecond+maxOffsetDiff { // the schedule has ended in every time zone
 		return 0, false
 	}
@@ -81,6 +84,9 @@ func (s *Schedule) NextUnix(after int64) (int64, bool) {
 
 // Due reports whether the schedule is due at the given time in Unix seconds.
 func (s *Schedule) Due(unix int64) bool {
+	if s.entries != nil {
+		return s.isAnyEntryDue(unix)
+	}
 	if unix > s.lastWallSecond+maxOffsetDiff || unix < -maxOffsetDiff {
 		return false
 	}
