@@ -13,7 +13,7 @@ type Claim struct {
 	Digest Digest `cbor:"2,keyasint"`
 	Tick   int64  `cbor:"3,keyasint"` // Unix seconds
 	// Skip is the reason for skipping the tick, or 0 to request a run. It can be [SkipMissed], [SkipNoLauncher],
-	// [SkipChanged] or [SkipOverload]. The state machine detects the other reasons by itself.
+	// [SkipChanged], [SkipOverload] or [SkipRecovered]. The state machine detects the other reasons by itself.
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
 	// Last and Count let one claim skip several consecutive ticks. The claim then covers Count ticks, from Tick to
 	// Last.

@@ -64,6 +64,8 @@ const (
 	SkipChanged
 	// SkipOverload means that the nodes had too much work to start the earlier runs of a job that may overlap.
 	SkipOverload
+	// SkipRecovered means that the start was due before a recovery, and the recovered node has no record of it.
+	SkipRecovered
 )
 
 var skipReasonNames = [...]string{
@@ -75,6 +77,7 @@ var skipReasonNames = [...]string{
 	SkipShadow:      "shadow",
 	SkipChanged:     "changed",
 	SkipOverload:    "overload",
+	SkipRecovered:   "recovered",
 }
 
 // String returns the reason's name as used in messages, the API and the manual.

@@ -64,6 +64,11 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 // the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	err := a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
+		if a.state.View().RulesActive(fsm.CodeRules8) {
+			if err := a.scheduler.SkipBeforeRecovery(ctx, leadership.Term()); err != nil {
+				a.log.Warn("record the starts that the recovery skips", "err", err)
+			}
+		}
 		env := leadership.Envelope()
 		env.Actor = "saltpeter recover"
 		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered: check the state first"}

@@ -126,7 +126,8 @@ func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimR
 // only the reasons that the state machine can't work out itself, such as a missed start.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
 	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3)) ||
-		(reason == saltpeter.SkipOverload && s.recordsBacklog())
+		(reason == saltpeter.SkipOverload && s.recordsBacklog()) ||
+		(reason == saltpeter.SkipRecovered && s.recordsSkipsOfRecovery())
 }
 
 // isMissedStart reports whether reason means that a job should have started but did not. Skips that users configured,

@@ -237,3 +237,6 @@ func (s *state) namesInterruptingReboot() bool { return s.rulesActive(CodeRules8
 
 // judgesDurationsByLength reports whether a run is unusual because of its duration, and not because it was reported.
 func (s *state) judgesDurationsByLength() bool { return s.rulesActive(CodeRules8) }
+
+// recordsSkipsOfRecovery reports whether claims may have the reason SkipRecovered.
+func (s *state) recordsSkipsOfRecovery() bool { return s.rulesActive(CodeRules8) }

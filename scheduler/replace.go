@@ -20,7 +20,11 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 ) error {
 	state := s.options.State(term)
 	now := s.options.Wall()
-	if err := s.skipMissedTicksOfChangedJobs(ctx, state, now, newSchedule); err != nil {
+	isChanged := func(job *saltpeter.Job) bool {
+		schedule, exists := newSchedule(job.Name)
+		return !exists || schedule != job.Schedule
+	}
+	if err := s.skipOverdueTicks(ctx, state, now, saltpeter.SkipChanged, isChanged); err != nil {
 		return err
 	}
 	if err := state.ApplyConfig(ctx, candidate, now); err != nil {
@@ -32,18 +36,22 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 	})
 }
 
-// skipMissedTicksOfChangedJobs handles the jobs that a new configuration deletes or reschedules. It records each of
-// their overdue scheduled times as skipped.
-func (s *Scheduler) skipMissedTicksOfChangedJobs(
-	ctx context.Context, state ReplicatedState, now time.Time, newSchedule func(job string) (saltpeter.Schedule, bool),
+// SkipBeforeRecovery records the overdue starts of all jobs, which a recovery is about to drop. It needs Rules8.
+func (s *Scheduler) SkipBeforeRecovery(ctx context.Context, term uint64) error {
+	all := func(*saltpeter.Job) bool { return true }
+	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.Wall(), saltpeter.SkipRecovered, all)
+}
+
+// skipOverdueTicks records each overdue scheduled time of the selected jobs as skipped.
+func (s *Scheduler) skipOverdueTicks(
+	ctx context.Context, state ReplicatedState, now time.Time, reason saltpeter.SkipReason,
+	isSelected func(*saltpeter.Job) bool,
 ) error {
 	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
 
-	// Load only the deleted and rescheduled jobs into a temporary planner.
 	planner := newTickPlanner()
 	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		schedule, exists := newSchedule(status.Job.Name)
-		if !exists || schedule != status.Job.Schedule {
+		if isSelected(status.Job) {
 			planner.loadJobIfChanged(status, logBadSchedule)
 		}
 		return true
@@ -52,9 +60,14 @@ func (s *Scheduler) skipMissedTicksOfChangedJobs(
 	// Commit claims (requests to skip ticks) until no overdue tick is left. Given a skip reason, planClaims skips every
 	// overdue tick, but one call may not cover them all.
 	for {
-		claims := planner.planClaims(now, saltpeter.SkipChanged)
+		claims := planner.planClaims(now, reason)
 		if len(claims) == 0 {
 			return nil
+		}
+		if reason == saltpeter.SkipRecovered { // they may have started, so none counts as missed
+			for i := range claims {
+				claims[i].Skip = reason
+			}
 		}
 		results, err := state.Claim(ctx, claims)
 		if err != nil {

@@ -219,6 +219,8 @@ func (p *page) SkipReasonText(reason string) string {
 		return "Salt could not be reached"
 	case "overload":
 		return "the cluster had too much work"
+	case "recovered":
+		return "the cluster was recovered, and has no record of that time"
 	case "changed":
 		return "the job was changed or removed before it could start"
 	default:

@@ -145,6 +145,12 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+	return s.GrantFirstRun()
+}
+
+// GrantFirstRun is like StartGrantedRun, for a run that has already been created.
+func (s *Store) GrantFirstRun() saltpeter.TargetRef {
+	s.t.Helper()
 	s.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}

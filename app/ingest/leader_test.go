@@ -122,3 +122,28 @@ func TestSpecRefusesValueThatBecameAnOption(t *testing.T) {
 		t.Errorf("function = %q, and the command printed %q (%v), want only a refusal", spec.Function, output, err)
 	}
 }
+
+func TestRetryKeepsSlotUnlessMachineReportedFailure(t *testing.T) {
+	store, _ := newTestLeader(t, nil)
+	store.Activate(apptest.NewJob("j"))
+	status, _ := store.View().Job("j")
+	tick := time.Now().Unix() + 1
+	time.Sleep(time.Until(time.Unix(tick, 0)))
+	store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: tick}}})
+	ref := store.GrantFirstRun()
+	store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{
+		Ref: ref, Nonce: saltpeter.Nonce{1},
+		Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1}},
+	}}})
+	view := store.View()
+	first, _ := view.Run(1)
+	retry := &saltpeter.Run{Num: 2, Job: "j", Cause: saltpeter.CauseRetry, Parent: first.ID}
+
+	for machine, wantSame := range map[string]bool{"m": false, "silent": true} {
+		target := &saltpeter.Target{Machine: machine}
+		before, after := startSlot(view, first, target), startSlot(view, retry, target)
+		if before == "" || after == "" || (before == after) != wantSame {
+			t.Errorf("slots on %s = %q and %q, want them equal: %v", machine, before, after, wantSame)
+		}
+	}
+}

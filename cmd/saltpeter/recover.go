@@ -111,7 +111,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 		return err
 	}
 	printStdout("Recovered. Start this node, and check its state: recent pauses and revocations of tokens may be " +
-		"gone.\nRepeat those, then: spctl maintenance off --all\n")
+		"gone.\nRepeat those, then: spctl maintenance off --all\nSee the starts that were skipped: spctl jobs skips\n")
 	return nil
 }
 

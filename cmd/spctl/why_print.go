@@ -194,6 +194,8 @@ func describeSkipCause(j *api.Job, skip *api.JobSkip) string {
 		return "nothing could start it on machines; see: spctl doctor"
 	case saltpeter.SkipOverload.String():
 		return "the cluster had too much work to start its earlier runs; see: spctl cluster health"
+	case saltpeter.SkipRecovered.String():
+		return "the cluster was recovered, and has no record of that start; check the machines before you repeat it"
 	case saltpeter.SkipChanged.String():
 		return "the job was changed or removed before the start; see: spctl config history"
 	default:

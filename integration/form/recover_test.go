@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // runRecover runs "saltpeter recover" on node i's data directory, checks the exit code and returns the output.
@@ -53,6 +54,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 		t.Errorf("recover on a running node = %s, want \"in use by another process\"", got)
 	}
 	tc.stopNode(3, syscall.SIGKILL)
+	stopped := time.Now()
 	tc.runRecover(3, 1) // fails because there is no terminal for the confirmation
 	dryRun := tc.runRecover(3, 0, "--dry-run")
 	if !strings.Contains(dryRun, "3 members") || !strings.Contains(dryRun, "Nothing was changed") {
@@ -65,6 +67,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 		t.Errorf("second recover output = %s, want \"already recovered\"", got)
 	}
 	tc.assertRecoverRejectsEmptyDirs()
+	time.Sleep(time.Until(stopped.Add(2 * time.Second))) // the outage must include a scheduled time
 
 	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	tc.startNode(3, allAddrs...)
@@ -76,6 +79,9 @@ func TestRecoverFromLostMajority(t *testing.T) {
 		list, err := tc.nodes[3].Maintenance(ctx)
 		return len(list.Items) == 1 && list.Items[0].Reason == "recovered: check the state first", err
 	})
+	if got := tc.spctl(3, 0, "jobs", "skips", "tick", "-o", "json"); !strings.Contains(got, `"recovered"`) {
+		t.Errorf("skips = %s, want the starts of the outage", got)
+	}
 	tc.startNode(1, allAddrs...)
 	tc.startNode(2, allAddrs...)
 	tc.waitHealthy(1)
@@ -128,6 +134,24 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 	tc.runRecover(1, 0, "-y")
 	tc.startNode(1, all...)
 	tc.spctl(1, 0, "cluster", "wait")
+}
+
+func TestRecoverAsRootKeepsOwnerOfFiles(t *testing.T) {
+	testenv.RequireRoot(t)
+	const owner = 65534
+	tc := newTestCluster(t)
+	tc.formCluster()
+	tc.stopNode(3, syscall.SIGKILL)
+	if out, err := exec.Command("chown", "-R", strconv.Itoa(owner), tc.dataDir(3)).CombinedOutput(); err != nil {
+		t.Fatalf("chown: %v: %s", err, out)
+	}
+
+	tc.runRecover(3, 0, "-y")
+
+	out, err := exec.Command("find", tc.dataDir(3), "!", "-uid", strconv.Itoa(owner)).CombinedOutput()
+	if err != nil || len(out) > 0 {
+		t.Errorf("files of another user (%v):\n%s", err, out)
+	}
 }
 
 func TestRecoverKeepsOnlyStateBeforeEntry(t *testing.T) {
