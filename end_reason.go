@@ -68,4 +68,6 @@ func (r EndReason) String() string {
 }
 
 // IsRebootFailure reports whether the job's own command has succeeded, so that the exit code says nothing.
-func (r EndReason) IsRebootFailure() bool { return r == ReasonRebootFailed || r == ReasonNotRebooted }
+func (r EndReason) IsRebootFailure() bool {
+	return r == ReasonRebootFailed || r == ReasonNotRebooted || r == ReasonRolloutStopped
+}

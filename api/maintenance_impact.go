@@ -13,6 +13,8 @@ type Impact struct {
 	FirstJob string `json:"first_job"`
 	// Running is the number of runs in progress that the window covers. They are allowed to finish.
 	Running int `json:"running"`
+	// Stopping lists the runs that reboot machines, and would begin nothing further. Running includes them.
+	Stopping []string `json:"stopping,omitempty"`
 
 	// Next lists each job's first start during the window, earliest first. It has at most 200 entries.
 	Next []Next `json:"next"`

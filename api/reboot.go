@@ -50,7 +50,7 @@ func (m *Machine) ShownState() string {
 // HasExitCode reports whether the machines failed with their command's exit code, rather than in their reboot.
 func (g MachineGroup) HasExitCode() bool {
 	return g.State == saltpeter.Failed.String() && g.EndReason != saltpeter.ReasonRebootFailed.String() &&
-		g.EndReason != saltpeter.ReasonNotRebooted.String()
+		g.EndReason != saltpeter.ReasonNotRebooted.String() && g.EndReason != saltpeter.ReasonRolloutStopped.String()
 }
 
 // Chain says what a start of a job can lead to.

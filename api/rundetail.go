@@ -73,7 +73,8 @@ type MachineGroup struct {
 	MoreLinesAtLeast bool `json:"more_lines_at_least,omitempty"`
 
 	// EndReason is "canceled", "too-late", "restored", "not-matched", "declined", "repeated", "rebooted",
-	// "reboot-failed", "not-rebooted" or "rollout-killed". It is omitted if the state needs no explanation.
+	// "reboot-failed", "not-rebooted", "rollout-killed" or "rollout-stopped". It is omitted if the state needs no
+	// explanation.
 	EndReason string `json:"end_reason,omitempty"`
 	// Rebooting is set if the machines are rebooting, and says what the run waits for. Started is then the earliest
 	// [Rebooting.Since].

@@ -20,7 +20,12 @@ func TestWatchdogToleratesBusyProcess(t *testing.T) {
 	defer node.Close()
 	watchdogErr := make(chan error, 1)
 	var watching sync.WaitGroup
-	t.Cleanup(watching.Wait) // the watchdog writes to the temporary directory
+	t.Cleanup(func() { // a late disk probe would create the data directory again
+		watching.Wait()
+		for node.probe.calls.active.Load() > 0 {
+			runtime.Gosched()
+		}
+	})
 	watching.Go(func() { watchdogErr <- node.watchdog(t.Context()) })
 	var stop atomic.Bool
 	defer stop.Store(true)

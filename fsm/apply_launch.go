@@ -50,7 +50,8 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	if !isFirstBatch && s.usesStarts() {
 		a.stopRunOfAbsentJob(r)
 	}
-	if w := a.findStoppingWindow(r); w != nil && r.Counts[saltpeter.Waiting] > 0 {
+	awaitsResources := isFirstBatch && len(s.resourcesOf(r)) > 0 // maintenance drops such a run without a failure
+	if w := a.findStoppingWindow(r); w != nil && r.Counts[saltpeter.Waiting] > 0 && !awaitsResources {
 		a.stopRollout(r, w)
 	}
 	picked := a.pickNextBatchTargets(r)

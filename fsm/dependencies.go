@@ -41,11 +41,14 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 func (a *applier) startJobsAfterSuccess(r *run) {
 	for _, name := range a.s.dependents.onSuccess[r.Job] {
 		j := a.s.mutableJob(name)
+		if ready := a.s.recordDependencySuccess(j, r.Job); !ready {
+			continue
+		}
 		if w := a.findStoppingWindow(r); w != nil { // the maintenance came too late for r's own machines
 			skip := newSkipForWindow(w)
 			skip.Detail += "; due after " + r.ID
 			a.recordUnscheduledSkip(j, skip, a.env.Tick())
-		} else if ready := a.s.recordDependencySuccess(j, r.Job); ready {
+		} else {
 			a.startDependentJob(j, r.ID)
 		}
 	}

@@ -218,6 +218,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 		if !p.Reportable || !earlier.isOpen() || isStoppedAgain {
 			p.Millis = st.FirstEndMillis
 		}
+		a.uncoverFailedReboot(&p, last, m)
 		p.Defaults = p.Defaults || st.needsDefaults()
 		p.OnlyOff = p.OnlyOff && m.State == saltpeter.Unreachable
 		p.Streak += boolToInt(p.Start != st.number() && !isRepeat)

@@ -138,7 +138,9 @@ func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 		}
 		p = *r.rebootOf(i)
 	case p.Step == saltpeter.StepReboot && stop != nil:
-		a.endTarget(r, i, notRebootedResult(a.stopRollout(r, stop)))
+		result := notRebootedResult(a.stopRollout(r, stop))
+		result.reason = saltpeter.ReasonRolloutStopped
+		a.endTarget(r, i, result)
 		return
 	case p.Step == saltpeter.StepReboot && window != nil:
 		a.endTarget(r, i, notRebootedResult(describeWindow(window)))

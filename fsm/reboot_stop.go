@@ -22,17 +22,30 @@ func (a *applier) stopRollout(r *run, w *saltpeter.Window) string {
 	return r.Text
 }
 
-// failedOnlyByStop reports whether maintenance has stopped r, and no command or reboot has failed.
+// failedOnlyByStop reports whether maintenance has stopped r, and nothing else has failed.
 func (r *run) failedOnlyByStop() bool {
 	if r.EndReason != saltpeter.ReasonRolloutStopped {
 		return false
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		wasStopped := t.endReason() == saltpeter.ReasonCanceled || t.endReason() == saltpeter.ReasonNotRebooted
-		if t.isFailure() && t.Batch != noBatch && !wasStopped {
+		wasStopped := t.endReason() == saltpeter.ReasonCanceled || t.endReason() == saltpeter.ReasonRolloutStopped
+		if t.isFailure() && !wasStopped {
 			return false
 		}
 	}
 	return true
+}
+
+// uncoverFailedReboot dates p before the maintenance that has stopped r, if r has lost m's machine or has not brought
+// it back. That maintenance may last for days, and is no reason to leave a machine down.
+func (a *applier) uncoverFailedReboot(p *problem, r *run, m *machineResult) {
+	w := a.findStoppingWindow(r)
+	if w == nil || m.Machine == noMachine || m.Ref.Run != r.Num {
+		return
+	}
+	isLeftDown := m.State == saltpeter.Lost || r.targetAt(m.Ref.Target).endReason() == saltpeter.ReasonRebootFailed
+	if isLeftDown && a.s.windows.activeForMachine(m.Machine, a.env.Millis) == nil {
+		p.Millis = min(p.Millis, w.FromMillis-1)
+	}
 }

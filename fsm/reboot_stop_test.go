@@ -79,6 +79,20 @@ func TestRolloutThatEndsUnderMaintenanceReleasesNoJob(t *testing.T) {
 	}
 }
 
+func TestMaintenanceDoesNotHideMachineThatStaysDown(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, followAnyOutcome)
+	h.runSteps(0, 0, 0)
+	h.maintainJob()
+
+	h.infer(saltpeter.Failed, saltpeter.StepBoot)
+	h.launchSecondBatch()
+
+	h.assertReports("failed m1")
+	if h.jobStatus("j").LastRun == nil {
+		t.Error("after_failure has not started")
+	}
+}
+
 func TestPauseDoesNotStopRollout(t *testing.T) {
 	h := newRebootHarness(t, fullReboot, nil)
 	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "patch", Pause: true}}))

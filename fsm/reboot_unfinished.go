@@ -46,10 +46,13 @@ func (a *applier) putUnfinishedRebootsFirst(r *run, targets []target, matched []
 // first, and each that is down takes the place of one that is up.
 func (a *applier) preferUnfinishedReboots(r *run, matched *partialMachineList, limit int) *partialMachineList {
 	j, _ := a.s.jobs.Get(r.Job)
-	var down, up, others []int // indexes into matched
+	var down, up, others, unavailable []int // indexes into matched
 	for i, machine := range matched.Machines {
 		switch {
-		case !j.hasUnfinishedReboot(machine) || a.s.windows.activeForMachine(machine, a.env.Millis) != nil:
+		case a.s.windows.activeForMachine(machine, a.env.Millis) != nil,
+			matched.Down[i] && !j.hasUnfinishedReboot(machine):
+			unavailable = append(unavailable, i)
+		case !j.hasUnfinishedReboot(machine):
 			others = append(others, i)
 		case matched.Down[i]:
 			down = append(down, i)
@@ -58,7 +61,7 @@ func (a *applier) preferUnfinishedReboots(r *run, matched *partialMachineList, l
 		}
 	}
 
-	order := slices.Concat(down, up, others)
+	order := slices.Concat(down, up, others, unavailable)
 	if len(down) > 0 {
 		order = order[:min(limit, len(order))]
 	}

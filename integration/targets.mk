@@ -82,7 +82,7 @@ test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or
 # The deployment of docs/production.md
 
 PRODUCTION_NEEDS = needs-root-packages-salt-production
-RUN_PRODUCTION = SALT_VERSION=$(VERSION_SALT) $(RUN_RIG) -timeout 1h ./integration/production -programs='$(OLD)'
+RUN_PRODUCTION = SALT_VERSION=$(VERSION_SALT) $(RUN_RIG) -timeout 90m ./integration/production -programs='$(OLD)'
 
 test-production: $(PRODUCTION_NEEDS) #: test docs/production.md; SCENE="role push", OLD, KEEP, REUSE, VERSION_SALT
 	$(RUN_PRODUCTION) -scenes='$(SCENE)' -keep=$(or $(KEEP),0) -reuse=$(or $(REUSE),0)

@@ -67,6 +67,9 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.
 	for r := range s.View.Unfinished {
 		if !beginsLater && cov.allowsRunToContinue(r) {
 			out.Running++
+			if s.stopsRollout(r, windows) {
+				out.Stopping = append(out.Stopping, r.ID)
+			}
 		}
 	}
 	return out

@@ -240,14 +240,14 @@ func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
 	alert.Channels = slices.Compact(channels)
 }
 
-// detectProblems returns the alerts of the cluster's health checks, and those of them that a job's reboot explains.
+// detectProblems returns the alerts of the cluster's health checks, and those of them that another event explains.
 func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []saltpeter.Alert) {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
 	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
 	checks := sources.Gather(ctx, &status, hosts, view, w.Wall).Check().Checks
 	alerts = health.AlertsOf(checks)
-	unexpected := health.AlertsOf(withoutReboots(checks, &status, view))
+	unexpected := health.AlertsOf(withoutReboots(withoutMastersOfAbsentNodes(checks, &status, view), &status, view))
 	for i := range alerts {
 		if !containsAlert(unexpected, alerts[i]) {
 			expected = append(expected, alerts[i])

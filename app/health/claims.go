@@ -74,11 +74,22 @@ func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, is
 	return time.Since(c.leaderSince), len(c.samples), c.p99Since(time.Time{}), true
 }
 
-// RecentLag is like the p99 of Stats, but only for the last five minutes. It is 0 if they had no run.
+// RecentLag is like the p99 of Stats, but only for the last five minutes. If they had no run, it is the smaller lag of
+// the last two starts that were at least that far apart, or 0.
 func (c *ClaimStats) RecentLag() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.p99Since(time.Now().Add(-recentClaimAge))
+	n := len(c.samples)
+	if n == 0 || time.Since(c.samples[n-1].at) < recentClaimAge {
+		return c.p99Since(time.Now().Add(-recentClaimAge))
+	}
+	last := c.samples[n-1]
+	for _, earlier := range slices.Backward(c.samples) {
+		if last.at.Sub(earlier.at) >= recentClaimAge {
+			return min(earlier.millis, last.millis)
+		}
+	}
+	return 0
 }
 
 func (c *ClaimStats) p99Since(since time.Time) int64 {

@@ -60,3 +60,17 @@ func TestRecentLagForgetsLateStart(t *testing.T) {
 		}
 	})
 }
+
+func TestRecentLagShowsRareStartsThatKeepBeingLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stats ClaimStats
+		for i, step := range []struct{ lag, want int64 }{{9000, 0}, {8000, 8000}, {7, 7}} {
+			stats.Record(step.lag, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 1}})
+			time.Sleep(15 * time.Minute)
+
+			if got := stats.RecentLag(); got != step.want {
+				t.Errorf("the lag after start %d is %d ms, want %d", i+1, got, step.want)
+			}
+		}
+	})
+}

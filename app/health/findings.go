@@ -25,6 +25,9 @@ func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any
 	(*f)[len(*f)-1].Machine = id
 }
 
+// MasterAlertPrefix precedes a master's name in the name of its alert.
+const MasterAlertPrefix = "Salt master "
+
 // AddMasters appends a finding for each Salt master that has a problem.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
@@ -40,10 +43,10 @@ func (f *Findings) AddMasters(masters []api.SaltMaster) {
 			level = api.LevelFail
 		}
 		f.Add(level, "salt", "", "see: spctl doctor", "%s", m.Problem)
-		if m.Silent && !f.hasAlert(saltpeter.AlertSalt) {
-			f.raise(saltpeter.AlertHealth, "Salt master "+m.Name, m.Problem)
-		} else if m.Silent {
+		if m.Silent && f.hasAlert(saltpeter.AlertSalt) {
 			f.raise(saltpeter.AlertSalt, "", "")
+		} else {
+			f.raise(saltpeter.AlertHealth, MasterAlertPrefix+m.Name, m.Problem)
 		}
 	}
 }

@@ -234,8 +234,8 @@ func TestStartConfirmation(t *testing.T) {
 				code != tt.code {
 				t.Errorf("unexpected prompt or exit code: prompted %v, exit %d: %s", asked, code, &errs)
 			}
-			if started := len(n.Actors()) > 0; started != (code != exitConflict) {
-				t.Errorf("started = %v, want a start unless the exit code is exitConflict", started)
+			if started := len(n.Actors()) > 0; started != (code == 0) {
+				t.Errorf("started = %v, want a start only with exit code 0", started)
 			}
 		})
 	}
@@ -244,6 +244,7 @@ func TestStartConfirmation(t *testing.T) {
 // Ctrl-C ends a confirmation prompt without further input.
 func TestConfirmationInterrupted(t *testing.T) {
 	n := apitest.New()
+	n.AddJob("j", nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	in, typed := io.Pipe()

@@ -1,4 +1,5 @@
 # /etc/prometheus/alertmanager.yml; see docs/production.md.
+# These routes drop most of Prometheus' alerts. They need the nodes to report here, through a channel named "pager".
 route:
   receiver: pager
   # A pager opens one incident for each group. With "news", each further problem of a failing job has its own.

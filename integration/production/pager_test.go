@@ -64,7 +64,7 @@ func (r *rig) shortenAlertDelays() {
 // waitForAlert waits until Alertmanager has an alert with the given labels, whether or not that pages.
 func (r *rig) waitForAlert(labels string) {
 	r.Helper()
-	r.runUntilOK("monitor", amtool+"query -q "+labels+" | grep .")
+	r.runUntilOK("monitor", amtool+"query -o json "+labels+" | grep -w labels")
 }
 
 const (

@@ -37,6 +37,7 @@ var scenes = []scene{
 	{"silenced", pageNobodyForSilencedJobs},
 	{"on-call", pageForEachNewProblem},
 	{"timeout", spareDaemonsOnTimeout},
+	{"dead-master", stopOneMaster},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},

@@ -67,6 +67,17 @@ noted: {schedule: never, targets: db-1, command: 'false'}
 	expectPages("noted")
 }
 
+func stopOneMaster(r *rig) {
+	master := without(masters, r.leader())[0]
+	expectPages := r.watchPages()
+	defer r.waitForSalt(masters, minions...)
+	defer r.run(master, "systemctl start salt-master")
+
+	r.run(master, "systemctl stop salt-master")
+
+	expectPages("SaltpeterUnhealthy")
+}
+
 func stopAllNodes(r *rig) {
 	r.checkTicks(0)
 	expectPages := r.watchPages()

@@ -118,7 +118,7 @@ func (turn *rebootTurn) checkResult() {
 	switch {
 	case isOK && !turn.isBackBy(turn.end.at):
 		turn.failf("it had not booted and passed its check")
-	case !isOK && turn.w.plan.onlyNodesFail:
+	case !isOK && turn.w.plan.onlyNodesFail && !strings.Contains(result.Text, lastMaintenanceReason):
 		turn.failf("the machine is healthy")
 	case saysRebooted && !turn.hasBootedBy(turn.end.at):
 		turn.failf("it had not booted")

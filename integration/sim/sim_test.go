@@ -221,7 +221,7 @@ func (w *world) quiesce() bool {
 	}
 	w.sleep(15 * time.Second)
 	if !w.waitFor(60*time.Second, "the last maintenance",
-		func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: "the end"}) }) {
+		func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: lastMaintenanceReason}) }) {
 		return false
 	}
 	rolloutTime := time.Duration(len(w.plan.traits)) * 2 * rebootTimeout
@@ -270,3 +270,5 @@ func (w *world) describeUnfinished() string {
 	}
 	return unfinished
 }
+
+const lastMaintenanceReason = "the end"

@@ -99,6 +99,7 @@ func TestRunHangsAfterThreeBlockedStarts(t *testing.T) {
 
 func TestSecondLongRunMakesItsDurationUsualFor35Days(t *testing.T) {
 	s := newHourlyScene(t, jobKeys{targets: onM1})
+	s.expect(day)
 	for range 2 {
 		s.runFor(5 * time.Hour)
 		s.expect(restOfDay, "is blocked", "ok again")

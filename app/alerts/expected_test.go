@@ -63,3 +63,22 @@ func TestNodeIsNotMissedWhileItsHostReboots(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedMasterIsReportedUnlessItsNodeIs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.Masters = func(context.Context) []api.SaltMaster {
+			return []api.SaltMaster{{Name: "n1", Problem: "n1: no answer"}, {Name: "n2"}}
+		}
+		r.isSilent.Store(true)
+		r.lead()
+		r.expect(time.Hour, "node[ops]")
+
+		r.isSilent.Store(false)
+
+		time.Sleep(time.Hour)
+		if active := activeClusterAlerts(r.State.View()); len(active) != 1 || active[0].Name != "Salt master n1" {
+			t.Errorf("alerts = %+v, want only the master's", active)
+		}
+	})
+}

@@ -2,9 +2,11 @@ package alerts
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
 )
 
@@ -26,5 +28,23 @@ func withoutReboots(checks []api.Check, status *api.Cluster, view *fsm.View) []a
 		lacksReserve := c.Alert != nil && c.Alert.Kind == saltpeter.AlertQuorum
 		return slices.Contains(rebooting, c.Node) || (lacksReserve && !hasOtherFault) ||
 			(c.Check == "salt" && rebootsAllMasters)
+	})
+}
+
+// withoutMastersOfAbsentNodes leaves out a master's failure if its node is down or rebooting, or if no master works.
+func withoutMastersOfAbsentNodes(checks []api.Check, status *api.Cluster, view *fsm.View) []api.Check {
+	absent := view.RebootingNodes()
+	for i := range status.Members {
+		if m := &status.Members[i]; m.State == "unreachable" {
+			absent = append(absent, m.Name)
+		}
+	}
+	hasNoMaster := containsAlert(health.AlertsOf(checks), saltpeter.Alert{Kind: saltpeter.AlertSalt})
+	return slices.DeleteFunc(slices.Clone(checks), func(c api.Check) bool {
+		if c.Alert == nil {
+			return false
+		}
+		name, isMaster := strings.CutPrefix(c.Alert.Name, health.MasterAlertPrefix)
+		return isMaster && (hasNoMaster || slices.Contains(absent, name))
 	})
 }
