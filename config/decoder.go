@@ -236,7 +236,11 @@ func (d *yamlDecoder) reportDuplicateKey(first, duplicate *yamlValue, path strin
 
 	name := duplicate.keyName()
 	firstPos := first.pos()
-	reportf(duplicate.pos(), joinPath(path, name), "keep one of them",
+	hint := "keep one of them"
+	if name == "schedule" && path != "" {
+		hint += ", or put both in a list"
+	}
+	reportf(duplicate.pos(), joinPath(path, name), hint,
 		"the key %s is written twice, first in line %d column %d (%s)", name, firstPos.line, firstPos.col, detail)
 }
 

@@ -43,7 +43,8 @@ type Result struct {
 	// files. Only then may a caller end the maintenance of something that the field doesn't list.
 	MaintenanceWhole bool
 
-	suspects []suspectedTypo // for CheckAgainst
+	suspects   []suspectedTypo // for CheckAgainst
+	isCutShort bool            // untrusted files had too many errors to read all their jobs
 
 	// These file positions let methods such as AddTargetsProblem point at the right line.
 	targetsPos     map[string]sourcePosition // position of each job's targets, by job name
@@ -70,10 +71,6 @@ func Load(dir string) *Result {
 
 // Parse is like [Load], but takes files that have already been read. They may be in any order.
 func Parse(files []File) *Result { return new(parseCache).parse(files) }
-
-// ParseUntrusted is like [Parse], but looks up none of the paths and host names in the files. The result then reveals
-// nothing about this host, but must not be activated. Its problems are limited in number.
-func ParseUntrusted(files []File) *Result { return (&parseCache{isUntrusted: true}).parse(files) }
 
 func (c *parseCache) parse(files []File) *Result {
 	files = slices.Clone(files)

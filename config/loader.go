@@ -195,6 +195,7 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	allJobs := l.readJobsInto(out, settings, cache)
 	if l.mustStop() { // the other checks would miss the jobs that were not read
 		out.Problems = l.problems
+		out.isCutShort = true
 		return out
 	}
 	knownNames := l.collectMaintenanceNames(out.Jobs, settings) // of all jobs and groups

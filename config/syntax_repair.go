@@ -138,7 +138,7 @@ func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value unquote
 	if hasKey && !strings.HasPrefix(text, " ") {
 		path = joinPath(topLevelKey, value.key)
 	}
-	r.reportError(pos, path, hint, unquotedAsteriskMessage)
+	r.reportError(pos, strings.TrimSuffix(path, "."), hint, unquotedAsteriskMessage) // a list's item has no key
 }
 
 // asteriskValuePos returns the source position of a YAML value that begins with "*", on the given line.

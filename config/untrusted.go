@@ -1,7 +1,11 @@
 package config
 
 import (
+	"bytes"
+	"regexp"
+	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -11,15 +15,85 @@ import (
 const (
 	// maxUntrustedMessageBytes applies separately to errors, ignored text, warnings and notes. That way, harmless
 	// remarks can't hide what makes a check fail.
-	maxUntrustedMessageBytes = 256 << 10
+	maxUntrustedMessageBytes = 128 << 10
 	// maxUntrustedExpansion limits the memory for all jobs and merged keys, which anchors and calendars can multiply.
 	maxUntrustedExpansion = 256 << 20
+	// maxUntrustedValues limits the parser's memory. 16 MiB of ordinary jobs count as about two million values.
+	maxUntrustedValues = 4_000_000
+	// sampleBytes is how much of a large file is tried first.
+	sampleBytes = 64 << 10
 
 	// The approximate sizes of things in memory, without their texts.
 	problemBytes   = 150
 	mergedKeyBytes = 48
 	jobBytes       = 1024
 )
+
+// ParseUntrusted is like [Parse], but looks up none of the paths and host names in the files. The result then reveals
+// nothing about this host, but must not be activated. Its problems are limited in number.
+func ParseUntrusted(files []File) *Result {
+	samples := slices.Clone(files)
+	hasSample := false
+	values := 0
+	for i, f := range files {
+		if isICalFileName(f.Name) {
+			continue
+		}
+		values += estimateValues(f.Data)
+		if values > maxUntrustedValues {
+			return resultOfFailedLoad(saltpeter.Problem{
+				File: f.Name, Level: LevelError, Hint: "use an admin's token",
+				Message: "the files have too many keys and values for a preview",
+			}, files, nil)
+		}
+		samples[i].Data = firstEntries(f.Data)
+		hasSample = hasSample || len(samples[i].Data) < len(f.Data)
+	}
+
+	// The parser needs about 50 times a file's size before it returns anything.
+	if hasSample {
+		if result := (&parseCache{isUntrusted: true}).parse(samples); result.isCutShort {
+			return result
+		}
+	}
+	return (&parseCache{isUntrusted: true}).parse(files)
+}
+
+// estimateValues returns an upper limit for the number of keys and values in YAML text.
+func estimateValues(data []byte) (count int) {
+	for i, char := range data {
+		switch char {
+		case ',', ':', '?', '{':
+			count += 2
+		case '[', '\n':
+			count++
+		case '-':
+			if i+1 < len(data) && (data[i+1] <= ' ' || data[i+1] >= utf8.RuneSelf) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+var entryStartPattern = regexp.MustCompile(`\n[\w"']`)
+
+// firstEntries returns the first top-level entries of a large file, if the others can't affect how they are read.
+// Otherwise it returns the whole file.
+func firstEntries(data []byte) []byte {
+	if len(data) < 2*sampleBytes {
+		return data
+	}
+	found := entryStartPattern.FindIndex(data[sampleBytes : 2*sampleBytes])
+	if found == nil {
+		return data
+	}
+	end := sampleBytes + found[0] + 1
+	if _, _, err := parseYAML(string(data[:end])); err != nil || bytes.Contains(data[end:], []byte("saltpeter_")) {
+		return data
+	}
+	return data[:end]
+}
 
 // untrustedUsage counts toward the limits for untrusted files, in bytes.
 type untrustedUsage struct{ errors, ignored, warnings, notes, expansion int }

@@ -62,6 +62,35 @@ func TestUntrustedFilesShareOneLimitOnExpansion(t *testing.T) {
 	}
 }
 
+func TestUntrustedFileMayEndWithWhatItsJobsNeed(t *testing.T) {
+	for job, end := range map[string]string{
+		"schedule: '@daily', except: days": "saltpeter_config: {calendars: {days: [1 jan]}}",
+		"after: last":                      "last: {schedule: never, targets: a, command: c}",
+	} {
+		text := repeatNumbered("j%d: {targets: a, command: c, "+job+"}\n", 8000) + end
+
+		if r := ParseUntrusted([]File{{"a.yaml", []byte(text)}}); !r.OK() || len(r.Jobs) < 8000 {
+			t.Errorf("%s: got %s", job, r.Summary())
+		}
+	}
+}
+
+func TestUntrustedFaultyFileIsNotReadToItsEnd(t *testing.T) {
+	for name, text := range map[string]string{
+		"many errors": repeatNumbered("j%d: {schedule: x, targets: a, command: c}\n", 200_000),
+		"many values": "j: [" + strings.Repeat("a,", 4_000_000) + "]",
+	} {
+		files := []File{{"a.yaml", []byte(text)}}
+		var r *Result
+
+		allocations := testing.AllocsPerRun(1, func() { r = ParseUntrusted(files) })
+
+		if r.OK() || allocations > 1_000_000 {
+			t.Errorf("%s: got %s after %.0f allocations", name, r.Summary(), allocations)
+		}
+	}
+}
+
 // The two layouts should take about the same time.
 func BenchmarkLoadJSON(b *testing.B) {
 	const job = `"j%d": {"targets": "a", "command": "test ! -e \"/café\"", "schedule": "@daily"},`
