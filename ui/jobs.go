@@ -127,7 +127,7 @@ func (p *page) ScheduleText(j *api.JobSummary) string {
 	if text == "" {
 		return j.Expr
 	}
-	hasTimeOfDay := slices.ContainsFunc(strings.Split(text, "; "), func(entry string) bool {
+	hasTimeOfDay := slices.ContainsFunc(strings.Split(text, " and "), func(entry string) bool {
 		return strings.Contains(entry, ":") && !strings.HasPrefix(entry, "every minute")
 	})
 	lacksZone := j.Timezone != "" && !strings.Contains(text, j.Timezone)

@@ -21,8 +21,9 @@ const maxExplainedTicks = 1000
 
 // explainFlags holds the flags of spctl jobs explain.
 type explainFlags struct {
-	cronexpr.ScheduleText // the schedule given by --expr and the related flags
+	cronexpr.ScheduleText // the flags that modify --expr
 
+	exprs    []string
 	after    string // list the times after this one
 	job      string
 	filesDir string // directory with configuration files that are not active yet
@@ -68,7 +69,7 @@ func (c *cli) explainCommand() *cobra.Command {
 	}
 
 	flags := cmd.Flags()
-	flags.StringVar(&f.Expr, "expr", "", "the expression")
+	flags.StringArrayVar(&f.exprs, "expr", nil, "the expression; repeat it for a list")
 	flags.StringVar(&f.Zone, "timezone", "", "IANA time zone of the expression (UTC)")
 	flags.StringVar(&f.Match, "day-match", "", "how to combine day of month and day of week: and, or")
 	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
@@ -183,12 +184,15 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 		return err
 	}
 
-	explanation := cronexpr.Explain(f.ScheduleText, after, f.count)
+	explanation := cronexpr.ExplainList(f.exprs, f.ScheduleText, after, f.count)
 	if c.wantsJSONOrYAML() {
 		return errorOrExitCode(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
 	}
 	if !explanation.Valid {
-		return c.printExprErrors(f.Expr, explanation.Errors)
+		isInvalid := func(expr string) bool {
+			return !cronexpr.ExplainList([]string{expr}, f.ScheduleText, after, 0).Valid
+		}
+		return c.printExprErrors(f.exprs[slices.IndexFunc(f.exprs, isInvalid)], explanation.Errors)
 	}
 	return c.showExplanation(&explanation, f.Zone, nil) // only a job has triggers
 }

@@ -45,7 +45,7 @@ type Options struct {
 
 // Schedule is a compiled schedule. Create it with CompileCached, Compile or Parse; it is safe for concurrent use.
 type Schedule struct {
-	// entries is set only by ParseList. Of the other fields, a list has only filter, loc and description.
+	// entries is set only by ParseList. Of the other fields, a list has only filter, loc and the texts.
 	entries []*Schedule
 
 	// In these bit sets, bit n is set if second, minute, hour or month n matches.

@@ -50,9 +50,14 @@ const maxExplanationItems = 1000
 // Explain parses a schedule and lists its next n scheduled times after the given time. It lists at most 1,000 times,
 // and fewer if the schedule ends.
 func Explain(def ScheduleText, after time.Time, n int) Explanation {
+	return ExplainList([]string{def.Expr}, def, after, n)
+}
+
+// ExplainList is like Explain, with several expressions in place of def.Expr.
+func ExplainList(exprs []string, def ScheduleText, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(def.Zone)
 	opts := Options{Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except}
-	_, s, parseErr := Parse(def.Expr, opts)
+	s, parseErr := ParseList(exprs, opts)
 	if err := errors.Join(parseErr, zoneErr); err != nil {
 		return Explanation{Errors: collectFieldErrors(err)}
 	}

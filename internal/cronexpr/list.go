@@ -15,11 +15,12 @@ func ParseList(exprs []string, opts Options) (*Schedule, error) {
 			return nil, err
 		}
 		list.entries = append(list.entries, entry)
+		list.warnings = append(list.warnings, entry.warnings...)
 		list.loc = entry.loc
 		list.filter = entry.filter
 		descriptions = append(descriptions, entry.describeFields())
 	}
-	list.description = strings.Join(descriptions, "; ") + list.describeOptions()
+	list.description = strings.Join(descriptions, " and ") + list.describeOptions()
 	return list, nil
 }
 
