@@ -57,17 +57,8 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		if target.State != "ok" {
 			t.Errorf("%s on m2 = %+v, want ok", name, target)
 		}
-		want := "unmatched"
-		// With a nodegroup, m1 ignores the publication, so nothing runs there that could report the mismatch.
-		switch name {
-		case "nodegroup-true":
-			want = "not-started"
-		case "nodegroup-false":
-			want = "lost"
-		}
 		target = env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
-		lacksReason := !strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")
-		if target.State != want || lacksReason {
+		if target.State != "unmatched" || !strings.Contains(target.Text, "own data") {
 			t.Errorf("%s on m1 has the wrong state or lacks the \"own data\" reason: %+v", name, target)
 		}
 	}
