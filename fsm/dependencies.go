@@ -45,9 +45,7 @@ func (a *applier) startJobsAfterSuccess(r *run) {
 			continue
 		}
 		if w := a.findStoppingWindow(r); w != nil { // the maintenance came too late for r's own machines
-			skip := newSkipForWindow(w)
-			skip.Detail += "; due after " + r.ID
-			a.recordUnscheduledSkip(j, skip, a.env.Tick())
+			a.skipFollowerOfRollout(j, r, w)
 		} else {
 			a.startDependentJob(j, r.ID)
 		}

@@ -83,6 +83,8 @@ type problem struct {
 	AwaitsStartUntil int64 `cbor:"31,keyasint,omitempty"`
 	// Silent is true for the hang of a start that is late. Its lateness is the only message.
 	Silent bool `cbor:"32,keyasint,omitempty"`
+	// StoppedJob names the predecessor whose maintenance has prevented the missed start, and holds back its report.
+	StoppedJob string `cbor:"33,keyasint,omitempty"`
 }
 
 // failureStage says how far a start got on a machine before it failed there. A failure at a later stage is news.
@@ -218,7 +220,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 		if !p.Reportable || !earlier.isOpen() || isStoppedAgain {
 			p.Millis = st.FirstEndMillis
 		}
-		a.uncoverFailedReboot(&p, last, m)
+		a.uncoverFailedTurn(&p, last, m)
 		p.Defaults = p.Defaults || st.needsDefaults()
 		p.OnlyOff = p.OnlyOff && m.State == saltpeter.Unreachable
 		p.Streak += boolToInt(p.Start != st.number() && !isRepeat)

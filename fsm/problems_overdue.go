@@ -18,6 +18,7 @@ func (a *applier) openMissedProblem(j *job, skip *saltpeter.Skip, count int) {
 		p.DueSecond = skip.First
 	}
 	p.Kind = problemMissed
+	p.StoppedJob = ""
 	p.Start = a.s.LastRun + 1
 	p.Defaults = true
 	p.Text = skip.Reason.String()

@@ -198,6 +198,12 @@ func (s *state) isHeldBack(j *job, p *problem, nowMillis int64) bool {
 	if p.isKnown() || nowMillis < p.AwaitsStartUntil || s.isCoveredByReboot(j, p, nowMillis) {
 		return true
 	}
+	if p.StoppedJob != "" {
+		other, ok := s.jobs.Get(p.StoppedJob)
+		if ok && s.windows.activeForJob(other.Name, other.Group, nowMillis) != nil {
+			return true
+		}
+	}
 	if windowCoversFailure(s.windows.activeForJob(j.Name, j.Group, nowMillis), p.Millis) {
 		return true
 	}

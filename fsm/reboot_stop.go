@@ -37,15 +37,30 @@ func (r *run) failedOnlyByStop() bool {
 	return true
 }
 
-// uncoverFailedReboot dates p before the maintenance that has stopped r, if r has lost m's machine or has not brought
-// it back. That maintenance may last for days, and is no reason to leave a machine down.
-func (a *applier) uncoverFailedReboot(p *problem, r *run, m *machineResult) {
+// uncoverFailedTurn dates p before the maintenance that has stopped r, if the turn of m's machine has failed. That
+// maintenance may last for days, and is no reason to leave a machine down or half updated.
+func (a *applier) uncoverFailedTurn(p *problem, r *run, m *machineResult) {
 	w := a.findStoppingWindow(r)
 	if w == nil || m.Machine == noMachine || m.Ref.Run != r.Num {
 		return
 	}
-	isLeftDown := m.State == saltpeter.Lost || r.targetAt(m.Ref.Target).endReason() == saltpeter.ReasonRebootFailed
-	if isLeftDown && a.s.windows.activeForMachine(m.Machine, a.env.Millis) == nil {
+	hasFailed := (m.State == saltpeter.Failed || m.State == saltpeter.TimedOut || m.State == saltpeter.Lost) &&
+		r.targetAt(m.Ref.Target).endReason() != saltpeter.ReasonRolloutStopped
+	if hasFailed && a.s.windows.activeForMachine(m.Machine, a.env.Millis) == nil {
 		p.Millis = min(p.Millis, w.FromMillis-1)
 	}
+}
+
+// skipFollowerOfRollout records that w keeps j from starting after r. As r has succeeded, only a problem of j can tell
+// people that the chain is unfinished. It is reported when w ends.
+func (a *applier) skipFollowerOfRollout(j *job, r *run, w *saltpeter.Window) {
+	skip := newSkipForWindow(w)
+	skip.Detail += "; due after " + r.ID
+	skip.First = a.env.Tick()
+	a.recordUnscheduledSkip(j, skip, skip.First)
+
+	a.openMissedProblem(j, &skip, 1)
+	p := *j.findProblem(problemMissed, noMachine)
+	p.StoppedJob = r.Job
+	j.putProblems(p)
 }

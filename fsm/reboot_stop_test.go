@@ -77,6 +77,11 @@ func TestRolloutThatEndsUnderMaintenanceReleasesNoJob(t *testing.T) {
 	if next := h.jobStatus("j"); h.run(h.ref.Run).State != saltpeter.RunOK || next.LastRun != nil || next.Skipped != 1 {
 		t.Errorf("the follower has the run %+v and %d skips, want only a skip", next.LastRun, next.Skipped)
 	}
+	h.reportProblems(ReportPace{})
+	h.assertReports()
+	h.now += stopMillis
+	h.reportProblems(ReportPace{})
+	h.assertReports("missed")
 }
 
 func TestMaintenanceDoesNotHideMachineThatStaysDown(t *testing.T) {

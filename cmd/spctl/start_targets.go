@@ -22,7 +22,7 @@ const countTargetsTimeout = 2 * time.Second
 // confirmStart asks the user to confirm before a job is started on many machines, if it can lead to a reboot, or if
 // hasWarning is true. It asks only on a terminal. at is the planned start time, or nil to start immediately.
 func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
-	if !c.stdinTTY || !c.stdoutTTY {
+	if !c.stdinTTY {
 		return nil
 	}
 	cl, err := c.apiClient()
@@ -32,12 +32,15 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	jobCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	job, err := cl.Job(jobCtx, req.Job)
-	if err != nil {
+	if err != nil && c.stdoutTTY {
 		return explainJobNotFound(jobCtx, cl, req.Job, err)
 	}
 	if warning := rebootWarning(&job.Value); warning != "" {
 		c.stderr("%s\n", printable(warning))
 		hasWarning = true
+	}
+	if !c.stdoutTTY { // a script may be reading the output
+		return nil
 	}
 	n := countTargets(ctx, cl, req)
 	if n <= maxUnconfirmedMachines && !hasWarning {

@@ -180,9 +180,13 @@ func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
 	if missedCount > 1 {
 		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(missedCount-1, "time"))
 	}
-	c.Reason = "no node could start it in time"
-	if e.Text == saltpeter.SkipNoLauncher.String() {
+	switch e.Text {
+	case saltpeter.SkipNoLauncher.String():
 		c.Reason = "no Salt master was known"
+	case saltpeter.SkipMaintenance.String():
+		c.Reason = "maintenance stopped the rollout before it; start it to continue"
+	default:
+		c.Reason = "no node could start it in time"
 	}
 }
 
