@@ -164,6 +164,9 @@ func (w *world) setWindow(job *jobHistory) {
 	added := oneOf(w.dice,
 		&window{job: job.name}, &window{job: job.name, isPause: true}, &window{},
 		&window{machine: oneOf(w.dice, w.fleet...)}, &window{machine: oneOf(w.dice, w.fleet...)})
+	if added.job == waitingJob {
+		added.isPause = true // a second maintenance would not replace its planned one
+	}
 	until := w.now + w.minutes(2, 70)
 	stored := added.stored()
 	stored.UntilMillis = origin.Add(until).UnixMilli()

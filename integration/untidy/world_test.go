@@ -153,12 +153,14 @@ func (w *world) addHealthyJob() {
 	w.activateConfig()
 }
 
+const waitingJob = "sync"
+
 // addWaitingJob adds a job whose commands wait for storage: once during a long maintenance, and later without one.
 func (w *world) addWaitingJob() {
 	keys := jobKeys{
 		every: 5 * time.Minute, targets: []string{"steady"}, channels: channelNames[:1], successPercent: 100,
 	}
-	maintenance := &window{job: "sync"}
+	maintenance := &window{job: waitingJob}
 	maintenance.from = w.now.Truncate(time.Minute) + w.minutes(12, 30) + 30*time.Second
 	maintenance.to = maintenance.from + w.minutes(40, 90)
 	stored := maintenance.stored()
@@ -175,9 +177,9 @@ func (w *world) addWaitingJob() {
 			return 5 * time.Second
 		}
 	}
-	w.jobs = append(w.jobs, &jobHistory{name: "sync", versions: []jobKeys{keys}, work: work})
+	w.jobs = append(w.jobs, &jobHistory{name: waitingJob, versions: []jobKeys{keys}, work: work})
 	w.activateConfig()
-	w.mustApply(&fsm.SetWindow{Window: stored})
+	w.mustApply(&fsm.SetWindows{Windows: []saltpeter.Window{stored}})
 	w.windows = append(w.windows, maintenance)
 }
 
