@@ -207,7 +207,7 @@ func (j *jobChecker) mayHang(a *attempt) bool {
 }
 
 // usualDurationBefore returns a lower limit for the longest of the runs before t that count as usual. The longest
-// may not count, unless it was the job's first.
+// may not count, unless it was the job's first, and no other ended before it.
 func (j *jobChecker) usualDurationBefore(t instant) (usual time.Duration) {
 	var longest time.Duration
 	for _, s := range j.starts {
@@ -217,7 +217,9 @@ func (j *jobChecker) usualDurationBefore(t instant) (usual time.Duration) {
 				continue
 			}
 			duration := a.longestCommand()
-			if isFirstSuccess := s == j.starts[0] && s.isFlawless(); !isFirstSuccess {
+			endedEarlier := func(other *start) bool { return other.first().ended < a.ended }
+			isFirstSuccess := s == j.starts[0] && s.isFlawless() && !slices.ContainsFunc(j.starts, endedEarlier)
+			if !isFirstSuccess {
 				usual = max(usual, min(duration, longest))
 				longest = max(longest, duration)
 			} else {
