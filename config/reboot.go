@@ -80,7 +80,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	}
 }
 
-// rejectOutdentedReboot reports the keys of reboot that stand beside it, because they have lost their indentation.
+// rejectOutdentedReboot reports the keys of reboot that have lost their indentation, and so became keys of the job.
 func (r jobReader) rejectOutdentedReboot(reboot yamlField) {
 	for _, name := range []string{"if", "command", "check"} {
 		f, isMisplaced := r.lookUpKey(name)

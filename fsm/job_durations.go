@@ -69,7 +69,7 @@ func (s *state) recordDuration(j *job, r *run) {
 // isUnusuallyLong reports whether the finished run r took far longer than the job's earlier ones. A first success has
 // nothing to be compared with.
 func (s *state) isUnusuallyLong(j *job, r *run, durationMillis int64) bool {
-	if !s.judgesDurationsByLength() {
+	if !s.detectsOutliersByDuration() {
 		return j.blockerOf(r).Hangs || j.isBlockedBy(r)
 	}
 	usual := j.usualDurationMillis()

@@ -51,14 +51,18 @@ func (a *applier) uncoverFailedTurn(p *problem, r *run, m *machineResult) {
 	}
 }
 
-// skipFollowerOfRollout records that w keeps j from starting after r. As r has succeeded, only a problem of j can tell
-// people that the chain is unfinished. It is reported when w ends.
+// skipFollowerOfRollout records that w keeps j from starting after r. As r has succeeded, only a problem of j can show
+// that the chain is unfinished. It is reported when w ends, unless j would not have started anyway.
 func (a *applier) skipFollowerOfRollout(j *job, r *run, w *saltpeter.Window) {
 	skip := newSkipForWindow(w)
 	skip.Detail += "; due after " + r.ID
 	skip.First = a.env.Tick()
 	a.recordUnscheduledSkip(j, skip, skip.First)
 
+	isActivePause := func(w *saltpeter.Window) bool { return w.Pause && isWindowActive(w, a.env.Millis) }
+	if o := a.s.findObstacles(j, saltpeter.CauseAfter, isActivePause); o.window != nil || o.shadow {
+		return
+	}
 	a.openMissedProblem(j, &skip, 1)
 	p := *j.findProblem(problemMissed, noMachine)
 	p.StoppedJob = r.Job

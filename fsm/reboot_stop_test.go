@@ -65,23 +65,30 @@ func TestMaintenanceStopsRolloutGently(t *testing.T) {
 }
 
 func TestRolloutThatEndsUnderMaintenanceReleasesNoJob(t *testing.T) {
-	h := newRebootHarness(t, fullReboot, followAnyOutcome)
-	h.runSteps(0, 1, 0)
-	h.launch = h.launchSecondBatch()
-	h.ref = targetRef(h.launch, 0)
-	h.runSteps(0, 1)
+	for isFollowerPaused, wantReports := range map[bool][]string{false: {"missed"}, true: nil} {
+		h := newRebootHarness(t, fullReboot, followAnyOutcome)
+		h.runSteps(0, 1, 0)
+		h.launch = h.launchSecondBatch()
+		h.ref = targetRef(h.launch, 0)
+		h.runSteps(0, 1)
+		if isFollowerPaused {
+			pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, UntilMillis: h.now + 60_000}
+			mustAccept(t, h.apply(&SetWindow{Window: pause}))
+		}
 
-	h.maintainJob()
-	h.runSteps(0)
+		h.maintainJob()
+		h.runSteps(0)
 
-	if next := h.jobStatus("j"); h.run(h.ref.Run).State != saltpeter.RunOK || next.LastRun != nil || next.Skipped != 1 {
-		t.Errorf("the follower has the run %+v and %d skips, want only a skip", next.LastRun, next.Skipped)
+		next := h.jobStatus("j")
+		if h.run(h.ref.Run).State != saltpeter.RunOK || next.LastRun != nil || next.Skipped != 1 {
+			t.Errorf("the follower has the run %+v and %d skips, want only a skip", next.LastRun, next.Skipped)
+		}
+		h.reportProblems(ReportPace{})
+		h.assertReports()
+		h.now += stopMillis
+		h.reportProblems(ReportPace{})
+		h.assertReports(wantReports...)
 	}
-	h.reportProblems(ReportPace{})
-	h.assertReports()
-	h.now += stopMillis
-	h.reportProblems(ReportPace{})
-	h.assertReports("missed")
 }
 
 func TestMaintenanceDoesNotHideMachineThatStaysDown(t *testing.T) {

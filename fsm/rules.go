@@ -235,8 +235,8 @@ func (s *state) remembersEveryUnfinishedTurn() bool { return s.rulesActive(CodeR
 // namesInterruptingReboot reports whether a command that fails during its machine's reboot says so.
 func (s *state) namesInterruptingReboot() bool { return s.rulesActive(CodeRules8) }
 
-// judgesDurationsByLength reports whether a run is unusual because of its duration, and not because it was reported.
-func (s *state) judgesDurationsByLength() bool { return s.rulesActive(CodeRules8) }
+// detectsOutliersByDuration reports whether a run is unusual because of its duration, and not because it was reported.
+func (s *state) detectsOutliersByDuration() bool { return s.rulesActive(CodeRules8) }
 
 // recordsSkipsOfRecovery reports whether claims may have the reason SkipRecovered.
 func (s *state) recordsSkipsOfRecovery() bool { return s.rulesActive(CodeRules8) }

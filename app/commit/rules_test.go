@@ -124,6 +124,22 @@ func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 	}
 }
 
+func TestScheduleListRequiresSupportOnAllMembers(t *testing.T) {
+	store := apptest.NewStoreWithRules(t, fsm.CodeRules7)
+	roster := NodeDirectory{ID: "1", Name: "sp-1", State: store.Store}
+	leadership := (&Committer{Roster: roster, Members: twoMembers{}, Proposer: store, Wall: time.Now}).Leadership(1)
+	other := fsm.NodeRecord{ID: "2", Name: "sp-2", Version: "1.0", Envelope: 1, Snapshot: 1}
+	const job = "twice: {schedule: ['30 8 * * *', '0 11 * * *'], targets: m1, command: 'true'}"
+
+	other.Commands = int(fsm.CodeRules8) - 1
+	store.MustApply(&fsm.SetNode{Node: other})
+	assertKeyRejected(t, leadership, "a list of schedules", "job twice", "", job)
+
+	other.Commands = int(fsm.CodeRules8)
+	store.MustApply(&fsm.SetNode{Node: other})
+	assertKeyRejected(t, leadership, "", "job twice", "", job)
+}
+
 // assertKeyRejected loads a configuration with key in the job "late" and extraYAML at the top level. It checks that the
 // configuration is rejected with an error that names section and feature. If feature is empty, it checks that the
 // configuration is accepted.

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -124,6 +125,10 @@ func TestSpecRefusesValueThatBecameAnOption(t *testing.T) {
 }
 
 func TestRetryKeepsSlotUnlessMachineReportedFailure(t *testing.T) {
+	synctest.Test(t, checkSlotsOfRetry)
+}
+
+func checkSlotsOfRetry(t *testing.T) {
 	store, _ := newTestLeader(t, nil)
 	store.Activate(apptest.NewJob("j"))
 	status, _ := store.View().Job("j")

@@ -43,6 +43,24 @@ func TestKillSaysThatRebootGoesOn(t *testing.T) {
 	}
 }
 
+func TestMaintenanceNamesRolloutsThatItStops(t *testing.T) {
+	for line, wantNamed := range map[string]bool{
+		"maintenance on --job patch --for 1h":     true,
+		"maintenance on --machine web-3 --for 1h": false,
+		"jobs pause patch":                        false,
+	} {
+		n := apitest.New()
+		n.AddJob("patch", func(s *saltpeter.JobStatus) { s.Job.Reboot = &saltpeter.Reboot{Command: "go down"} })
+		run := n.AddRebootingRun("patch")
+
+		code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields(line)...)
+
+		if code != 0 || strings.Contains(errs, run.ID+" will begin no further batch") != wantNamed {
+			t.Errorf("%s exited with %d, and printed %s%s", line, code, out, errs)
+		}
+	}
+}
+
 func TestStartAsksIfRebootCanFollow(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("first", func(*saltpeter.JobStatus) {})
@@ -53,18 +71,19 @@ func TestStartAsksIfRebootCanFollow(t *testing.T) {
 	})
 	addr := serve(t, n)
 
-	for isTerminal, wantCode := range map[bool]int{true: exitConflict, false: 0} {
+	type terminals struct{ in, out bool }
+	for tty, wantCode := range map[terminals]int{{true, true}: exitConflict, {true, false}: 0, {false, true}: 0} {
 		var out syncBuffer
 		env := processEnv{
-			in: strings.NewReader("n\n"), out: &out, errOut: &out, now: n.Now, stdinTTY: isTerminal, stdoutTTY: true,
+			in: strings.NewReader("n\n"), out: &out, errOut: &out, now: n.Now, stdinTTY: tty.in, stdoutTTY: tty.out,
 			getenv: func(name string) string { return map[string]string{"SPCTL_ADDR": addr}[name] },
 		}
 
 		code := run(t.Context(), env, []string{"start", "first", "-m", "web-1"})
 
 		hasWarned := strings.Contains(out.String(), "reboot the machines of patch. It can be followed by second")
-		if code != wantCode || hasWarned != isTerminal {
-			t.Errorf("on a terminal: %t; exit code %d, output %q", isTerminal, code, out.String())
+		if code != wantCode || hasWarned != tty.in {
+			t.Errorf("terminals: %+v; exit code %d, output %q", tty, code, out.String())
 		}
 	}
 }

@@ -409,7 +409,7 @@ func (j *jobChecker) mayFailDuring(machine string, p period) bool {
 }
 
 // longestRunBefore returns an upper limit for the longest of the runs before t that count as usual. After a first
-// success, one run that took far longer than all others is not usual, whether or not anybody was told.
+// success, one run that took far longer than all others is not usual, whether or not it was reported.
 func (j *jobChecker) longestRunBefore(t instant) time.Duration {
 	var longest, second, outlier time.Duration
 	firstSuccess := never
