@@ -126,6 +126,9 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		return stepIdle, nil
 	}
 
+	if !r.watchingInherited && len(run.Batches) == 0 && !tooLateToStart {
+		return stepAgain, r.findHoldsAgain(ctx, run, job)
+	}
 	if len(r.holds) > 0 {
 		return stepAgain, r.endHeldTargets(ctx, view)
 	}

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -87,15 +88,7 @@ func (r *runController) handleResolveError(
 func (r *runController) commitTargets(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, left []string,
 ) error {
-	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
-	r.watchingInherited = true
-
-	r.holds = make(map[string]saltpeter.ResolvedMachine)
-	for _, m := range machines {
-		if m.Hold != "" {
-			r.holds[m.Machine] = m
-		}
-	}
+	r.beginWithMachines(machines)
 
 	if len(left)+len(r.holds) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
@@ -117,6 +110,32 @@ func (r *runController) commitTargets(
 		return nil
 	}
 	return r.checkTargetsWereSet(err)
+}
+
+// beginWithMachines records the holds of a run that has launched nothing, and so has no targets to take over.
+func (r *runController) beginWithMachines(machines []saltpeter.ResolvedMachine) {
+	r.watchingInherited = true
+	r.holds = make(map[string]saltpeter.ResolvedMachine)
+	for _, m := range machines {
+		if m.Hold != "" {
+			r.holds[m.Machine] = m
+		}
+	}
+}
+
+// findHoldsAgain matches a run that an earlier leader has not launched, as it may not have ended the held targets
+// either. If Salt fails for all of resolve_retry, only the minions check the targets.
+func (r *runController) findHoldsAgain(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (err error) {
+	settings := r.leader.state.View().Settings()
+	var machines []saltpeter.ResolvedMachine
+	if prestarter, ok := r.leader.launcherFor(settings).(Prestarter); ok && prestarter.Judged(job) {
+		machines, err = r.matchMachines(ctx, settings, run, job, withoutUpCheck)
+	}
+	if err != nil && r.leader.clock.now() < r.firstSeen+settings.ResolveRetry {
+		return fmt.Errorf("match the targets again: %w", err)
+	}
+	r.beginWithMachines(machines)
+	return nil
 }
 
 // endHeldTargets ends the targets that must run nothing, before any launch.

@@ -567,6 +567,37 @@ func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 }
 
 // The second run falls back on the first, because Salt is down by then.
+func TestHoldSurvivesChangeOfLeader(t *testing.T) {
+	for _, outage := range []time.Duration{0, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			h, _ := newStandbyHarness(t, nil)
+			defer h.depose()
+			j := newTestJob("j")
+			j.UseWrapper = true
+			j.TargetType = "grain"
+			h.model.putJob(j, time.Now().Unix())
+			h.launcher.holds = map[string]string{"b": optional.HoldPrefix}
+			h.model.injectErr = func(command string) error { return map[string]error{"ends": ErrNotLeading}[command] }
+			h.lead()
+			time.Sleep(61 * time.Second)
+			h.depose()
+
+			h.model.injectErr = nil
+			h.launcher.resolveFault = "down"
+			h.lead()
+			time.Sleep(outage)
+			h.launcher.mu.Lock()
+			h.launcher.resolveFault = ""
+			h.launcher.mu.Unlock()
+			time.Sleep(30 * time.Second)
+
+			if got := drainLogLines(h, "publish"); !strings.HasSuffix(got, " to a") || strings.Contains(got, "\n") {
+				t.Errorf("got %q, want one publish to a", got)
+			}
+		})
+	}
+}
+
 func TestHeldMachineRunsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
