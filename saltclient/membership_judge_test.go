@@ -94,6 +94,10 @@ func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
 	for _, name := range names {
 		m := &judgedMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)], hasKey: true}
 		m.refresh()
+		if s.rng.IntN(8) == 0 { // it has been off since the masters were set up
+			m.isDown = true
+			m.cached = [2]string{"lost", "lost"}
+		}
 		s.machines = append(s.machines, m)
 	}
 	s.stopLeader = func() {}
@@ -229,8 +233,8 @@ func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
 	if wasMember && m.hasKey && m.role == "db" && m.own != "web" {
 		s.check(m, isInRun, "a member with its role has dropped out silently")
 	}
-	if wasMember && canRun && m.own == "db" && !(isDisputed && s.usesPillar) {
-		s.check(m, hasRun, "a healthy member was skipped")
+	if (wasMember || isInRun) && canRun && m.own == "db" && !(isDisputed && s.usesPillar) {
+		s.check(m, hasRun, "a healthy machine was skipped")
 	}
 	if !wasMember && m.isDown && !m.isCachedAs("db") && !isByID {
 		s.check(m, !isInRun, "a silent minion has joined without data")

@@ -102,6 +102,7 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 		{"newcomer without pillar", "db1 or I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"silent without pillar", "not I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar, Down: true}, "db1 web"},
 		{"new role", "G@role:db", member, salttest.Minion{}, "db1"},
+		{"its ID no longer matches", "*1", member, salttest.Minion{Down: true}, "db1"},
 		{"key deleted", "db*", member, salttest.Minion{NoKey: true}, "db1"},
 		{"key pending", "db*", member, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1 db2"},
 		{"first key pending", "db*", newcomer, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1"},
