@@ -15,6 +15,27 @@ func hasTermType(term, letters string) bool {
 // isDataTerm reports whether a term is about grains, pillar or addresses, or is a nodegroup, which may be.
 func isDataTerm(term string) bool { return hasTermType(term, "GPIJSN") }
 
+// replaceTerms replaces each word of a compound expression. isNegated says whether a match of it counts against a
+// machine.
+func replaceTerms(words []string, replace func(term string, isNegated bool) []string) (out []string) {
+	isNegated := false
+	enclosing := []bool{false} // isNegated for each open parenthesis
+	for _, word := range words {
+		out = append(out, replace(word, isNegated)...)
+		switch {
+		case word == "not":
+			isNegated = !isNegated
+			continue
+		case word == "(":
+			enclosing = append(enclosing, isNegated)
+		case word == ")" && len(enclosing) > 1:
+			enclosing = enclosing[:len(enclosing)-1]
+		}
+		isNegated = enclosing[len(enclosing)-1]
+	}
+	return out
+}
+
 // The arguments of withoutDataTerms.
 const (
 	bestCase  = true
@@ -24,25 +45,16 @@ const (
 // withoutDataTerms returns an expression about IDs alone. In the best case, it matches the minions that e matches with
 // some data. In the worst case, it matches those that e matches with any data.
 func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
-	words := e.minionDataMatchTerms()
-	wanted := isBestCase            // the value that the next term must have
-	enclosing := []bool{isBestCase} // the same for each open parenthesis
-	for i, word := range words {
+	words := replaceTerms(e.minionDataMatchTerms(), func(term string, isNegated bool) []string {
 		switch {
-		case word == "not":
-			wanted = !wanted
-			continue
-		case word == "(":
-			enclosing = append(enclosing, wanted)
-		case word == ")" && len(enclosing) > 1:
-			enclosing = enclosing[:len(enclosing)-1]
-		case isDataTerm(word) && wanted:
-			words[i] = "*"
-		case isDataTerm(word):
-			words[i] = "E@/" // no ID has a slash
+		case !isDataTerm(term):
+			return []string{term}
+		case isBestCase != isNegated:
+			return []string{"*"}
+		default:
+			return []string{"E@/"} // no ID has a slash
 		}
-		wanted = enclosing[len(enclosing)-1]
-	}
+	})
 	if text := strings.Join(words, " "); strings.Trim(text, "() ") != "*" {
 		return TargetExpression{Type: "compound", Text: []string{text}}
 	}
@@ -71,6 +83,16 @@ func hasPillarTerm(terms []string) bool {
 
 // pillarErrorsTerm matches a pillar that Salt has failed to render. Such a pillar says nothing about a machine's role.
 const pillarErrorsTerm = "I@_errors:*"
+
+// distrustBrokenPillar rewrites terms so that no minion matches because of what its broken pillar lacks.
+func distrustBrokenPillar(terms []string) []string {
+	return replaceTerms(terms, func(term string, isNegated bool) []string {
+		if isNegated && hasTermType(term, "IJ") && !strings.HasPrefix(term, "I@_errors:") {
+			return []string{"(", term, "or", pillarErrorsTerm, ")"}
+		}
+		return []string{term}
+	})
+}
 
 // orBrokenPillar returns an expression to which a minion says no only if it really doesn't match e.
 func (e TargetExpression) orBrokenPillar() TargetExpression {

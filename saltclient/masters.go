@@ -56,6 +56,8 @@ type Options struct {
 	// LastRun returns the machines that were part of the last run with the given targets. The second result is ignored.
 	// If it is nil, a job has only the machines that the masters match.
 	LastRun func(TargetExpression) (members, unmatched []string)
+	// RunBeforeEdit is like LastRun, for the jobs that have not run since they got these targets. It may be nil.
+	RunBeforeEdit func(TargetExpression) (members []string)
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // This file decides which machines a job has. DESIGN.md explains the table. minion_facts.go gathers what the masters
@@ -25,6 +26,7 @@ const (
 // machineFacts is what is known about one machine and one expression.
 type machineFacts struct {
 	isMember   bool    // it was part of the last run
+	wasMember  bool    // before an edit of the targets; a broken pillar is then no reason to leave
 	isKeyGone  bool    // on every master
 	isListed   bool    // the expression spells out its name
 	usesPillar bool    // the expression does
@@ -79,15 +81,16 @@ func (f machineFacts) describeConflict(machine string) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s: run salt %[2]s saltutil.refresh_pillar, or retire it with salt-key -d %[2]s",
+	return fmt.Sprintf("%s: run salt %[2]s saltutil.refresh_pillar, or stop its minion and run salt-key -d %[2]s",
 		problem, shellQuote(machine))
 }
 
 // jobMachines holds the decisions about one expression. It is shared between callers, and must not be modified.
 type jobMachines struct {
-	all   []string // included or held, sorted
-	facts map[string]machineFacts
-	keys  mergedTargetMatch // says which masters know each machine
+	all         []string // included or held, sorted
+	facts       map[string]machineFacts
+	withoutData map[string]verdict // the answers of the excluded minions on which no master has usable data
+	keys        mergedTargetMatch  // says which masters know each machine
 }
 
 // findMachines returns the machines of a job with the targets e.
@@ -106,7 +109,15 @@ func (m *Masters) decideMachines(ctx context.Context, e TargetExpression, _ stri
 	}
 	out.facts, out.keys = m.gatherFacts(ctx, e, found)
 
-	maps.DeleteFunc(out.facts, func(_ string, f machineFacts) bool { return f.decide() == excluded })
+	out.withoutData = make(map[string]verdict)
+	for machine, f := range out.facts {
+		if f.decide() == excluded {
+			delete(out.facts, machine)
+			if f.needsAnswer() && f.cache == unknown {
+				out.withoutData[machine] = f.minion
+			}
+		}
+	}
 	out.all = slices.Sorted(maps.Keys(out.facts))
 	if len(out.all) == 0 && (err != nil || (len(found.all) > 0 && !found.isComplete())) {
 		return out, cmp.Or(err, fmt.Errorf("%w: the masters that answer match no machine", ErrUnreachable))
@@ -114,26 +125,49 @@ func (m *Masters) decideMachines(ctx context.Context, e TargetExpression, _ stri
 	return out, nil
 }
 
+// findUnchecked returns the excluded machines that might match: they are silent, or their pillar is broken.
+func (m *Masters) findUnchecked(ctx context.Context, e TargetExpression, found jobMachines) []string {
+	if e = m.expand(e); len(found.withoutData) == 0 || !m.canAsk(e) {
+		return nil
+	}
+	var broken mergedTargetMatch
+	if e.needsCachedPillar() {
+		text := hasDataTerms + " and " + pillarErrorsTerm
+		broken, _ = m.matchTarget(ctx, TargetExpression{Type: "compound", Text: []string{text}})
+	}
+	isBroken := sets.Of(broken.all)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(found.withoutData)),
+		func(id string) bool { return found.withoutData[id] == no && !isBroken[id] })
+}
+
 // MatchLikeRun is like [Masters.MatchMinions], but returns the machines that a run would have now.
 func (m *Masters) MatchLikeRun(ctx context.Context, e TargetExpression) ([]MinionMatch, []error, error) {
-	matches, masterErrs, err := m.MatchMinions(ctx, e)
+	matches, _, masterErrs, err := m.ExplainMatch(ctx, e)
+	return matches, masterErrs, err
+}
+
+// ExplainMatch is like [Masters.MatchLikeRun], but also returns the machines that are left out for lack of data.
+func (m *Masters) ExplainMatch(
+	ctx context.Context, e TargetExpression,
+) (matches []MinionMatch, unchecked []string, masterErrs []error, err error) {
+	matches, masterErrs, err = m.MatchMinions(ctx, e)
 	if err != nil || e.Type == "list" {
-		return matches, masterErrs, err
+		return matches, nil, masterErrs, err
 	}
 	found, err := m.findMachines(ctx, e)
 	hasID := func(match MinionMatch, id string) bool { return match.Machine == id }
 	withKey := slices.DeleteFunc(slices.Clone(matches), func(match MinionMatch) bool { return len(match.Masters) == 0 })
 	switch {
 	case err != nil:
-		return matches, masterErrs, nil //nolint:nilerr // masterErrs names the masters that failed
+		return matches, nil, masterErrs, nil //nolint:nilerr // masterErrs names the masters that failed
 	case slices.EqualFunc(withKey, found.all, hasID):
 	case len(found.all) == 0:
-		return nil, masterErrs, nil
+		matches = nil
 	default:
 		matches, masterErrs, err = m.MatchMinions(ctx, TargetExpression{Type: "list", Text: found.all})
 	}
 	for i, match := range matches {
 		matches[i].Conflict = found.facts[match.Machine].describeConflict(match.Machine)
 	}
-	return matches, masterErrs, err
+	return matches, m.findUnchecked(ctx, e, found), masterErrs, err
 }

@@ -77,8 +77,8 @@ func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
 	s := &judgedSite{site: &site{Fleet: salttest.NewFleet(), t: t}, rng: rand.New(rand.NewPCG(seed, 0))}
 	s.OmitsUncached = s.rng.IntN(2) == 0
 	s.masters = []saltclient.Master{s.NewMaster("0"), s.NewMaster("1")}
-	targets := []string{"G@role:db", "I@role:db", "not G@role:web", "I@role:db or x*"}[s.rng.IntN(4)]
-	s.usesPillar = strings.HasPrefix(targets, "I@")
+	targets := []string{"G@role:db", "I@role:db", "not G@role:web", "not I@role:web", "I@role:db or x*"}[s.rng.IntN(5)]
+	s.usesPillar = strings.Contains(targets, "I@")
 	s.job = compoundJob(targets)
 	if s.rng.IntN(3) == 0 {
 		s.DefineNodegroup("group", targets)

@@ -23,10 +23,11 @@ import (
 type site struct {
 	*salttest.Fleet
 	*saltclient.Masters
-	t       *testing.T
-	masters []saltclient.Master
-	members []string // of the last run
-	lastID  atomic.Int64
+	t                 *testing.T
+	masters           []saltclient.Master
+	members           []string // of the last run
+	membersBeforeEdit []string
+	lastID            atomic.Int64
 }
 
 func newSite(t *testing.T, members ...string) *site {
@@ -49,11 +50,12 @@ func (s *site) replaceLeader() {
 		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	s.Masters = saltclient.NewMasters(saltclient.Options{
-		Masters:     func() []saltclient.Master { return s.masters },
-		LastRun:     func(saltclient.TargetExpression) (_, _ []string) { return s.members, nil },
-		Publication: builder.Publication,
-		QuestionID:  s.nextID,
-		Logger:      slog.New(slog.DiscardHandler),
+		Masters:       func() []saltclient.Master { return s.masters },
+		LastRun:       func(saltclient.TargetExpression) (_, _ []string) { return s.members, nil },
+		RunBeforeEdit: func(saltclient.TargetExpression) []string { return s.membersBeforeEdit },
+		Publication:   builder.Publication,
+		QuestionID:    s.nextID,
+		Logger:        slog.New(slog.DiscardHandler),
 	})
 }
 
@@ -131,6 +133,45 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 			})
 		}
 	}
+}
+
+func breakPillar(m *salttest.Minion) { m.Pillar = map[string]string{"_errors": "failed to render"} }
+
+func TestBrokenPillarConfirmsNoMatchThatDependsOnIt(t *testing.T) {
+	for targets, wantConfirmed := range map[string]bool{
+		"not I@a:b": false, "db* and not ( G@a:b or I@a:b )": false, "G@role:db or not I@a:b": true, "not G@a:b": true,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.UpdateMinion("db2", breakPillar)
+
+			got, err := s.Judge(t.Context(), compoundJob(targets), []string{"db1", "db2"})
+
+			if err != nil || !slices.Contains(got, "db1") || slices.Contains(got, "db2") != wantConfirmed {
+				t.Errorf("%s is confirmed by %q (%v)", targets, got, err)
+			}
+		})
+	}
+}
+
+func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.membersBeforeEdit = []string{"db1", "off", "web"}
+		s.UpdateMinion("db1", breakPillar)
+		s.UpdateMinion("db2", breakPillar)
+		for id, isDown := range map[string]bool{"web": false, "off": true} {
+			s.UpdateMinion(id, func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, isDown })
+		}
+
+		s.assertMachines("I@a:b", "db1")
+		e := saltclient.TargetExpression{Type: "pillar", Text: []string{"a:b"}}
+		_, unchecked, _, err := s.ExplainMatch(t.Context(), e)
+
+		if want := []string{"db2", "off"}; err != nil || !slices.Equal(unchecked, want) {
+			t.Errorf("unchecked = %q (%v), want %q", unchecked, err, want)
+		}
+	})
 }
 
 func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {

@@ -8,10 +8,13 @@ import (
 	"time"
 )
 
-// withUsableData returns an expression for the minions whose data a master can match against e. Some versions of Salt
-// match a minion without data with any term about grains, and some with none. No minion has the ID "/".
+// hasDataTerms matches the minions on which a master has data. Some versions of Salt match a minion without data with
+// any term about grains, and some with none. No minion has the ID "/".
+const hasDataTerms = "G@id:* and not G@id:/"
+
+// withUsableData returns an expression for the minions whose data a master can match against e.
 func (e TargetExpression) withUsableData() TargetExpression {
-	text := "G@id:* and not G@id:/"
+	text := hasDataTerms
 	if e.needsCachedPillar() {
 		text += " and not " + pillarErrorsTerm
 	}
@@ -47,6 +50,9 @@ func (m *Masters) gatherFacts(
 	}
 	members, _ := m.opts.LastRun(e)
 	update(members, func(f *machineFacts) { f.isMember = true })
+	if usesPillar && m.opts.RunBeforeEdit != nil && m.canAsk(expanded) {
+		update(machinesAmong(m.opts.RunBeforeEdit(e), byID.all), func(f *machineFacts) { f.wasMember = true })
+	}
 	update(settled.all, func(f *machineFacts) { f.id = yes })
 
 	// Only the members that have disappeared need their keys looked up.

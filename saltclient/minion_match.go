@@ -72,7 +72,7 @@ func (e TargetExpression) termsCheckableByMinion() []string {
 	if hasNodegroup(terms) {
 		return nil
 	}
-	return terms
+	return distrustBrokenPillar(terms)
 }
 
 func hasNodegroup(terms []string) bool {

@@ -25,7 +25,7 @@ const (
 func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, facts map[string]machineFacts) {
 	var members, newcomers []string
 	for machine, f := range facts {
-		if f.needsAnswer() && f.isMember {
+		if f.needsAnswer() && (f.isMember || f.wasMember) {
 			members = append(members, machine)
 		} else if f.needsAnswer() {
 			newcomers = append(newcomers, machine)
@@ -89,7 +89,7 @@ func (m *Masters) askMinions(
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
 	if !m.canAsk(e) {
-		matching, _ = m.ping(ctx, up, pingOptions{filter: e, isUrgent: true, idleTimeout: newcomerWait})
+		matching, _ = m.ping(ctx, up, pingOptions{filter: m.pingFilter(e), isUrgent: true, idleTimeout: newcomerWait})
 		return matching, nil
 	}
 
@@ -131,6 +131,16 @@ func (m *Masters) findAnsweringMinions(ctx context.Context, minions []string, wa
 		m.unlocated.Store(id, nil) // if it answers later, it is asked for the next run
 	}
 	return up
+}
+
+// pingFilter returns a filter for the minions that certainly match e. If e negates a pillar term, those with a broken
+// pillar are left to askUnconfirmed.
+func (m *Masters) pingFilter(e TargetExpression) TargetExpression {
+	if terms := m.expand(e).minionDataMatchTerms(); slices.Equal(terms, distrustBrokenPillar(terms)) {
+		return e
+	}
+	terms := slices.Concat([]string{"("}, e.minionDataMatchTerms(), []string{")", "and", "not", pillarErrorsTerm})
+	return TargetExpression{Type: "compound", Text: terms}
 }
 
 // askUnconfirmed returns those of the machines that match e, although they missed a ping with that filter. A master

@@ -83,7 +83,7 @@ func (m *Masters) findUpMachines(
 		timeout = max(timeout, m.opts.PingTimeout())
 	}
 	needsAll := neededCount == needAllMachines
-	opts := pingOptions{filter: target, idleTimeout: timeout / pingIdleDivisor}
+	opts := pingOptions{filter: m.pingFilter(target), idleTimeout: timeout / pingIdleDivisor}
 	if needsAll && target.dependsOnMinionData() {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		opts.filter = TargetExpression{}

@@ -118,7 +118,8 @@ func (m *Masters) JudgeEach(
 func (m *Masters) confirmMatch(
 	ctx context.Context, e TargetExpression, machines []string, onConfirmed func(machine string),
 ) ([]string, error) {
-	confirmed, err := m.ping(ctx, machines, pingOptions{filter: e, idleTimeout: pingIdleTimeout, onReply: onConfirmed})
+	opts := pingOptions{filter: m.pingFilter(e), idleTimeout: pingIdleTimeout, onReply: onConfirmed}
+	confirmed, err := m.ping(ctx, machines, opts)
 	if err != nil {
 		return nil, err
 	}

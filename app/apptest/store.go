@@ -4,6 +4,7 @@ package apptest
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"testing"
@@ -121,7 +122,7 @@ func NewJob(name string) *saltpeter.Job {
 // Activate activates a configuration with the given jobs and the default settings. The jobs must be sorted by name.
 func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.t.Helper()
-	conf := &fsm.ApplyConfig{ID: "1", Last: true}
+	conf := &fsm.ApplyConfig{ID: rand.Text(), Last: true}
 	for _, j := range jobs {
 		enc, err := j.Encode()
 		if err != nil {

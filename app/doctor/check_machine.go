@@ -114,7 +114,7 @@ func (c *machineChecker) checkPing() bool {
 
 	mastersWithoutData := c.mastersWithKeyStatus(lacksCachedData)
 	if mastersWithoutData != "" && !c.hasCachedGrainsAndPillar() {
-		c.addProblem(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
+		c.addProblem(api.LevelWarn, "data", "once its pillar renders: "+c.saltCommand("saltutil.refresh_pillar"),
 			"its grains and pillar are not cached on %s, or have errors, so jobs must ask the minion itself",
 			mastersWithoutData)
 	}

@@ -192,7 +192,7 @@ func TestDiagnoseMachines(t *testing.T) {
 				"fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
 			assertHasPrefixes(t, checkLines(&h, "blank"),
 				"warn data: its grains and pillar are not cached on n-a, n-b, or have errors, so jobs must ask the "+
-					"minion itself: salt 'blank' saltutil.refresh_pillar")
+					"minion itself: once its pillar renders: salt 'blank' saltutil.refresh_pillar")
 			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there",
 				"fail ping: minion waits does not answer")
 			if other := checkLines(&h, "elsewhere"); len(other) != 6 {

@@ -76,13 +76,37 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []st
 		if run, ok := view.Run(num); !ok || num < newest || definitionIfSameTargets(run) == nil {
 			continue
 		}
-		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-			if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched {
-				members = append(members, t.Machine)
-			}
-			return true
-		})
+		members = appendMembers(members, view, num)
 	}
 	slices.Sort(members)
 	return slices.Compact(members), nil
+}
+
+// machinesBeforeEdit implements [saltclient.Options.RunBeforeEdit].
+func (f *lastRunFinder) machinesBeforeEdit(e saltclient.TargetExpression) (members []string) {
+	view := f.state.View()
+	key := targetsKey(e.Type, e.Text)
+	for _, name := range f.jobsWithTargets(view, key) {
+		searched := 0
+		view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
+			if searched++; len(run.Machines) > 0 || run.Counts.Total() == 0 {
+				return searched < maxSearchedRuns
+			}
+			if job, ok := view.Definition(run.Digest); ok && targetsKey(job.TargetType, job.Targets) != key {
+				members = appendMembers(members, view, run.Num)
+			}
+			return false
+		})
+	}
+	return members
+}
+
+func appendMembers(members []string, view *fsm.View, run uint64) []string {
+	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+		if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched {
+			members = append(members, t.Machine)
+		}
+		return true
+	})
+	return members
 }

@@ -1,6 +1,7 @@
 package salt
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -30,5 +31,25 @@ func TestLastRunHasOnlyMachinesThatTheTargetsMatched(t *testing.T) {
 
 	if want := []string{"m1", "m2"}; !slices.Equal(members, want) {
 		t.Errorf("members = %q, want %q", members, want)
+	}
+}
+
+func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.Activate(apptest.NewJob("j"))
+	edited := apptest.NewJob("j")
+	edited.Targets = []string{"m*"}
+	finder := lastRunFinder{state: store.Store}
+
+	for i, want := range [][]string{{"m1"}, nil} {
+		request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
+		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, Down: []int{0}})
+		store.Activate(edited)
+
+		got := finder.machinesBeforeEdit(saltclient.TargetExpression{Type: "glob", Text: edited.Targets})
+		if !slices.Equal(got, want) {
+			t.Errorf("after run %d: machines = %q, want %q", num, got, want)
+		}
 	}
 }

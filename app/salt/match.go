@@ -104,7 +104,7 @@ func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher
 // addSaltMatches asks the Salt masters which machines match result.Targets, and appends those machines to
 // result.Machines.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, masterErrs, err := c.Client.MatchLikeRun(ctx, saltclient.TargetExpression{
+	matches, unchecked, masterErrs, err := c.Client.ExplainMatch(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,
 	})
 	switch {
@@ -119,6 +119,7 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 		return err
 	}
 
+	result.Unchecked = unchecked
 	for _, masterErr := range masterErrs {
 		result.Failed = append(result.Failed, masterErr.Error())
 	}

@@ -112,6 +112,9 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 		result.AddTargetsProblem(job, level, e.Message, e.Hint)
 		return
 	}
+	if unchecked := m.matched.Unchecked; len(unchecked) > 0 {
+		result.AddTargetsProblem(job, config.LevelNote, describeUnchecked(unchecked), uncheckedHint)
+	}
 	if len(m.matched.Machines) == 0 {
 		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
 		return

@@ -107,3 +107,44 @@ func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
 	env.waitForState(env.startRun("old", "m2"), "m2", "unmatched")
 	env.must(env.cluster.StopAll())
 }
+
+// Only m1 has the tier "front". Once the pillar is broken, Salt takes both minions for "not back".
+func TestBrokenPillarStartsNothingByWhatItLacks(t *testing.T) {
+	t.Parallel()
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions, o.IDs = 2, o.IDs[:2]
+		o.MasterOpts = map[string]any{"nodegroups": map[string]string{"front": "not I@tier:back"}}
+	})
+	executionLog := filepath.Join(env.cluster.Dir, "ran")
+	jobs := map[string]map[string]any{
+		"plain":  {"targets": "not I@tier:back"},
+		"direct": {"targets": "m* and not ( I@tier:back or G@role:none )", "use_wrapper": false},
+		"group":  {"targets": "N@front"},
+		"any":    {"targets": "N@front", "number_of_targets": 1},
+	}
+	for _, job := range jobs {
+		job["target_type"] = "compound"
+		job["command"] = "echo >> " + executionLog
+	}
+	env.writeJobs("own", jobs)
+	for name := range jobs {
+		env.waitForState(env.startRun(name), "m1", "ok")
+	}
+
+	env.must(os.WriteFile(filepath.Join(env.salt.Dir, "pillar", "rig.sls"), []byte("{{ missing.key }}"), 0o600))
+	for _, master := range env.salt.Masters {
+		env.runSaltCommand(env.ctx, master, "salt", "-t", "30", "*", "saltutil.refresh_pillar", "wait=True")
+	}
+	for name := range jobs {
+		env.waitForState(env.startRun(name), "m1", "not-started", "unreachable", "failed")
+	}
+
+	var matched struct{ Unchecked []string }
+	env.must(env.cluster.Get(env.ctx, "/jobs/plain/targets", &matched))
+	lines, err := os.ReadFile(executionLog)
+	if err != nil || len(lines) != len(jobs) || fmt.Sprint(matched.Unchecked) != "[m2]" {
+		t.Errorf("%d commands ran (%v), and %q are unchecked; want %d and m2",
+			len(lines), err, matched.Unchecked, len(jobs))
+	}
+	env.must(env.cluster.StopAll())
+}
