@@ -23,13 +23,14 @@ sp_wrapper:
         (Linux only; except on amd64 and arm64, build it and set the pillar saltpeter:wrapper:source)
 
 {%- else %}
+{%- set directory = salt['file.dirname'](path) %}
 
 sp_wrapper directory:
   file.directory:
-    - name: {{ salt['file.dirname'](path) | tojson }}
+    - name: {{ directory | tojson }}
     - makedirs: True
     - mode: '0755'
-    - creates: {{ salt['file.dirname'](path) | tojson }}
+    - creates: {{ directory | tojson }}
 
 sp_wrapper:
   file.managed:
@@ -42,10 +43,19 @@ sp_wrapper:
     - group: {{ conf.get('group', 'root') | tojson }}
     - mode: '0755'
     # Keeps the working wrapper if the new file is damaged, for another architecture, or on a noexec file system.
-    - tmp_dir: {{ salt['file.dirname'](path) | tojson }}
+    # Salt doesn't quote the file's name for this check.
+    {%- if directory | quote == directory %}
+    - tmp_dir: {{ directory | tojson }}
     - check_cmd: sh -c '"$0" version | grep .'
+    {%- endif %}
     - require:
       - file: sp_wrapper directory
+
+sp_wrapper works:
+  cmd.run:
+    - name: {{ (path | quote ~ ' version') | tojson }}
+    - onchanges:
+      - file: sp_wrapper
 
 # A highstate syncs modules automatically, but state.apply of one file doesn't.
 saltpeter module:

@@ -69,7 +69,8 @@ func (e *saltEnv) testOwnSourceAllowsOtherArchitecture(t *testing.T) {
 		{`{"source": "salt://own-{arch}"}`, "salt://own-s390x"},
 	} {
 		template := `{% set grains = {"kernel": "Linux", "cpuarch": "s390x"} %}` +
-			`{% set salt = {"pillar.get": {"saltpeter:wrapper": ` + tt.wrapperPillar + `}.get} %}` +
+			`{% set salt = {"file.dirname": salt["file.dirname"], ` +
+			`"pillar.get": {"saltpeter:wrapper": ` + tt.wrapperPillar + `}.get} %}` +
 			`{% include "saltpeter/wrapper.sls" %}`
 
 		out, err := e.Call(t.Context(), e.Minions[0], "slsutil.renderer", "default_renderer=jinja", "string="+template)
@@ -81,7 +82,7 @@ func (e *saltEnv) testOwnSourceAllowsOtherArchitecture(t *testing.T) {
 }
 
 func (e *saltEnv) testStatesInstallWrapper(t *testing.T) {
-	want := []string{"saltpeter module", "sp_wrapper", "sp_wrapper works"}
+	want := []string{"saltpeter module", "sp_wrapper", "sp_wrapper directory", "sp_wrapper works"}
 	for _, minion := range e.Minions {
 		if changed := e.applyWrapperState(t, minion); !slices.Equal(changed, want) {
 			t.Errorf("%s: the first apply changed %q, want %q", minion.ID, changed, want)

@@ -146,8 +146,8 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 			Comment string         `json:"comment"`
 		} `json:"local"`
 	}
-	if err := json.Unmarshal([]byte(out), &response); err != nil || len(response.Local) != 3 {
-		t.Fatalf("want 3 state results, got error %v: %s", err, out)
+	if err := json.Unmarshal([]byte(out), &response); err != nil || len(response.Local) != 4 {
+		t.Fatalf("want 4 state results, got error %v: %s", err, out)
 	}
 	for id, state := range response.Local {
 		if !state.Result {
