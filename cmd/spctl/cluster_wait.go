@@ -43,13 +43,13 @@ func (c *cli) clusterWaitCommand() *cobra.Command {
 			if len(toStop) > 1 || slices.Contains(toStop, "") {
 				return usageErrorf("--can-stop needs the name of one node")
 			}
-			cl, err := c.apiClient()
+			fetch, err := c.newClusterFetcher()
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(c.timeout, clusterWaitTimeout))
 			defer cancel()
-			resp, err := goal.await(ctx, cl.Cluster)
+			resp, err := goal.await(ctx, fetch)
 			return printResponse(c, resp, err, func(cluster *api.Cluster) {
 				if goal.canStop != "" {
 					c.stdoutUnlessQuiet("the cluster can do without %s\n", printable(goal.canStop))
@@ -65,10 +65,33 @@ func (c *cli) clusterWaitCommand() *cobra.Command {
 	return cmd
 }
 
+type clusterFetcher func(context.Context) (client.Answer[api.Cluster], error)
+
+// newClusterFetcher returns a function that switches to this host's socket if that appears later. A node that is still
+// starting has none, and its port would ask for a token.
+func (c *cli) newClusterFetcher() (clusterFetcher, error) {
+	addr := c.nodeAddrs()
+	cl, err := c.apiClient()
+	return func(ctx context.Context) (client.Answer[api.Cluster], error) {
+		resp, err := cl.Cluster(ctx)
+		current := c.nodeAddrs()
+		if err == nil || current == addr || !strings.HasPrefix(current, "unix:") {
+			return resp, err
+		}
+		addr = current
+		cl.Close()
+		c.client = nil
+		onSocket, err := c.apiClient()
+		if err != nil {
+			return resp, err
+		}
+		cl = onSocket
+		return cl.Cluster(ctx)
+	}, err
+}
+
 // await polls the cluster's status until the goal has held for clusterSettleTime, and returns the last status.
-func (g clusterGoal) await(
-	ctx context.Context, fetch func(context.Context) (client.Answer[api.Cluster], error),
-) (resp client.Answer[api.Cluster], err error) {
+func (g clusterGoal) await(ctx context.Context, fetch clusterFetcher) (resp client.Answer[api.Cluster], err error) {
 	var heldSince time.Time
 	var obstacle string
 	for isWaiting := true; isWaiting; isWaiting = sleep.For(ctx, clusterWaitInterval) {
