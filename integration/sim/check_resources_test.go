@@ -198,6 +198,9 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.
 			noNewerRun := (nextClaimedMillis == 0 || nextClaimedMillis > run.EndedMillis) && !w.plan.clocksJump
 			failed := run.State == saltpeter.RunFailed && !run.TriedAgain() && run.KilledBy == ""
+			if run.Cause == saltpeter.CauseCatchUp { // it is part of a scheduled start, which fails only once
+				starts += startsByParent[run.Parent]
+			}
 			if starts == 0 && !configEdited && noNewerRun && failed && !hasCorrectedResult(view, run) {
 				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}

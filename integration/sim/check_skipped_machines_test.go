@@ -27,6 +27,9 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			case t.Replaced, t.State == saltpeter.Killed:
 				// A kill counts as a failure, even if the machine was not launched yet.
 				maybeFailed++
+			case t.State == saltpeter.NotStarted && t.LaunchedMillis == 0 && r.Cause == saltpeter.CauseRetry:
+				// A retry fails on all machines at once on which another run is active.
+				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
 				// The run ignores this machine.
 			case t.State != saltpeter.OK && !t.State.IsSkipped() && t.LaunchedMillis != 0:
