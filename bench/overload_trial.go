@@ -175,12 +175,17 @@ func (b *bench) offerLoad(ctx context.Context, l *load, baseline capacity) error
 	b.table.add(row{label: "  their delay, p50 / p99 / max", value: formatDelays(delays)})
 	b.table.add(recoveryRow(hasRecovered, recoveryTime, l.maxTime))
 	typical := percentile(actionTimes, 50)
+	maxRatio := 3
+	if l.command == rig.WithoutStandby {
+		maxRatio = 6 // each step of a request also waits for TLS handshakes, of which the baseline has none
+	}
+	isFast := typical <= time.Duration(maxRatio)*baseline.actionTime
 	b.table.add(row{
 		label: "  status, kill, pause, maintenance: p50 / max", ratio: float64(typical) / float64(baseline.actionTime),
 		value:        formatDuration(typical) + " / " + formatDuration(percentile(actionTimes, 100)),
 		baseline:     formatDuration(baseline.actionTime) + " (at capacity)",
-		budget:       "≤ 3 ×",
-		withinBudget: typical <= 3*baseline.actionTime && !slices.Contains(actionTimes, actionTimeout),
+		budget:       fmt.Sprintf("≤ %d ×", maxRatio),
+		withinBudget: isFast && !slices.Contains(actionTimes, actionTimeout),
 	})
 	return errors.Join(t.addFleetRows(ctx, b.table), t.addNodeRows(b.table))
 }

@@ -165,8 +165,9 @@ func (m *rehearsalMonitor) addRows(t *table) {
 				formatDuration(slowest),
 		})
 	}
-	// While the nodes have no CPU to spare, every request waits, and a page also waits for two other nodes.
-	t.add(ratioRow("all pages, p95", percentile(answered, 95), percentile(m.smallestTimes, 95), "/healthz", 10))
+	// While the nodes have no CPU to spare, /healthz waits for it once. A page waits again for each time slice that
+	// it needs for 10,000 machines, and also for two other nodes.
+	t.add(ratioRow("all pages, p95", percentile(answered, 95), percentile(m.smallestTimes, 95), "/healthz", 30))
 	t.add(row{label: "pages that took longer", value: fmt.Sprint(len(m.slowRequests), " of ", len(answered))})
 	for _, request := range m.slowRequests {
 		t.add(request)
