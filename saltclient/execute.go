@@ -32,7 +32,7 @@ func (m *Masters) Execute(
 
 	// sendWithFailover tries the masters in turn. It splits a master's machines into groups, and calls send for each
 	// group. The machines that send returns as unreached go on to the next master.
-	p := wrapperlessPublication(launch, m.withExpandedTargets(job), deadline)
+	p := wrapperlessPublication(launch, m.withExpandedTargets(ctx, job), deadline)
 	splitIntoLists := func(machines []string) (out []recipientGroup) {
 		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
 			out = append(out, recipientGroup{machines: list})

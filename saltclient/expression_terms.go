@@ -36,18 +36,17 @@ func replaceTerms(words []string, replace func(term string, isNegated bool) []st
 	return out
 }
 
-// The arguments of withoutDataTerms.
+// The arguments of assumeTerms and withoutDataTerms.
 const (
 	bestCase  = true
 	worstCase = false
 )
 
-// withoutDataTerms returns an expression about IDs alone. In the best case, it matches the minions that e matches with
-// some data. In the worst case, it matches those that e matches with any data.
-func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
-	words := replaceTerms(e.minionDataMatchTerms(), func(term string, isNegated bool) []string {
+// assumeTerms replaces the selected terms by their best or worst case for a machine.
+func assumeTerms(words []string, isSelected func(term string) bool, isBestCase bool) []string {
+	return replaceTerms(words, func(term string, isNegated bool) []string {
 		switch {
-		case !isDataTerm(term):
+		case !isSelected(term):
 			return []string{term}
 		case isBestCase != isNegated:
 			return []string{"*"}
@@ -55,6 +54,12 @@ func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
 			return []string{"E@/"} // no ID has a slash
 		}
 	})
+}
+
+// withoutDataTerms returns an expression about IDs alone. In the best case, it matches the minions that e matches with
+// some data. In the worst case, it matches those that e matches with any data.
+func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
+	words := assumeTerms(e.minionDataMatchTerms(), isDataTerm, isBestCase)
 	if text := strings.Join(words, " "); strings.Trim(text, "() ") != "*" {
 		return TargetExpression{Type: "compound", Text: []string{text}}
 	}
@@ -77,9 +82,9 @@ func (e TargetExpression) listedNames() (names []string) {
 // needsCachedPillar reports whether e is about pillar, and a minion could check it if the masters can't.
 func (e TargetExpression) needsCachedPillar() bool { return hasPillarTerm(e.termsCheckableByMinion()) }
 
-func hasPillarTerm(terms []string) bool {
-	return slices.ContainsFunc(terms, func(term string) bool { return hasTermType(term, "IJ") })
-}
+func isPillarTerm(term string) bool { return hasTermType(term, "IJ") }
+
+func hasPillarTerm(terms []string) bool { return slices.ContainsFunc(terms, isPillarTerm) }
 
 // pillarErrorsTerm matches a pillar that Salt has failed to render. Such a pillar says nothing about a machine's role.
 const pillarErrorsTerm = "I@_errors:*"
@@ -87,7 +92,7 @@ const pillarErrorsTerm = "I@_errors:*"
 // distrustBrokenPillar rewrites terms so that no minion matches because of what its broken pillar lacks.
 func distrustBrokenPillar(terms []string) []string {
 	return replaceTerms(terms, func(term string, isNegated bool) []string {
-		if isNegated && hasTermType(term, "IJ") && !strings.HasPrefix(term, "I@_errors:") {
+		if isNegated && isPillarTerm(term) && !strings.HasPrefix(term, "I@_errors:") {
 			return []string{"(", term, "or", pillarErrorsTerm, ")"}
 		}
 		return []string{term}
@@ -99,5 +104,12 @@ func (e TargetExpression) orBrokenPillar() TargetExpression {
 	if !e.needsCachedPillar() {
 		return e
 	}
-	return TargetExpression{Type: "compound", Text: append(e.minionDataMatchTerms(), "or", pillarErrorsTerm)}
+	terms := slices.Concat(e.minionDataMatchTerms(), []string{"or"}, e.ifRepaired())
+	return TargetExpression{Type: "compound", Text: terms}
+}
+
+// ifRepaired returns terms for the minions whose pillar is broken, and that e might match otherwise.
+func (e TargetExpression) ifRepaired() []string {
+	withAnyPillar := assumeTerms(e.minionDataMatchTerms(), isPillarTerm, bestCase)
+	return slices.Concat([]string{pillarErrorsTerm, "and", "("}, withAnyPillar, []string{")"})
 }

@@ -261,8 +261,14 @@ func (m *Masters) expand(e TargetExpression) TargetExpression {
 }
 
 // withExpandedTargets returns the job as its minions should check it.
-func (m *Masters) withExpandedTargets(job *saltpeter.Job) *saltpeter.Job {
-	expanded, e := *job, m.expand(jobTargetExpression(job))
+func (m *Masters) withExpandedTargets(ctx context.Context, job *saltpeter.Job) *saltpeter.Job {
+	e := jobTargetExpression(job)
+	if hasNodegroup(e.minionDataMatchTerms()) {
+		if _, isKnown := m.expansions.lookup(e.cacheKey()); !isKnown { // an earlier leader has matched the run
+			_, _ = m.matchTarget(ctx, e) // if this fails, the master expands the launch's target
+		}
+	}
+	expanded, e := *job, m.expand(e)
 	expanded.TargetType = e.Type
 	expanded.Targets = e.Text
 	return &expanded

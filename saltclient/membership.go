@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sets"
 )
@@ -132,12 +134,18 @@ func (m *Masters) findUnchecked(ctx context.Context, e TargetExpression, found j
 	}
 	var broken mergedTargetMatch
 	if e.needsCachedPillar() {
-		text := hasDataTerms + " and " + pillarErrorsTerm
-		broken, _ = m.matchTarget(ctx, TargetExpression{Type: "compound", Text: []string{text}})
+		terms := append(strings.Fields(hasDataTerms+" and"), e.ifRepaired()...)
+		broken, _ = m.matchTarget(ctx, TargetExpression{Type: "compound", Text: terms})
 	}
 	isBroken := sets.Of(broken.all)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(found.withoutData)),
 		func(id string) bool { return found.withoutData[id] == no && !isBroken[id] })
+}
+
+// MayHold reports whether the job's targets may be about pillar, so that [Masters.Resolve] can hold machines.
+func (m *Masters) MayHold(job *saltpeter.Job) bool {
+	terms := m.expand(jobTargetExpression(job)).minionDataMatchTerms()
+	return hasPillarTerm(terms) || hasNodegroup(terms)
 }
 
 // MatchLikeRun is like [Masters.MatchMinions], but returns the machines that a run would have now.

@@ -154,6 +154,23 @@ func TestBrokenPillarConfirmsNoMatchThatDependsOnIt(t *testing.T) {
 	}
 }
 
+func TestNewLeaderExpandsNodegroupBeforeLaunch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.DefineNodegroup("others", "not I@a:b")
+		s.UpdateMinion("db2", breakPillar)
+		job := compoundJob("others")
+		job.TargetType = "nodegroup"
+		launch := &saltpeter.Launch{ID: s.nextID(nil), Machines: []string{"db1", "db2"}}
+
+		err := s.Publish(t.Context(), launch, job, time.Minute)
+
+		if ran := s.Executions(launch.ID); err != nil || ran["db1"] != 1 || ran["db2"] != 0 {
+			t.Errorf("executions = %v (%v), want only db1", ran, err)
+		}
+	})
+}
+
 func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
@@ -165,6 +182,7 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 		}
 
 		s.assertMachines("I@a:b", "db1")
+		s.assertMachines("I@a:b and not G@role:db", "")
 		e := saltclient.TargetExpression{Type: "pillar", Text: []string{"a:b"}}
 		_, unchecked, _, err := s.ExplainMatch(t.Context(), e)
 

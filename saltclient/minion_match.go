@@ -134,6 +134,9 @@ func (e TargetExpression) intersectWithMinions(minions []string) TargetExpressio
 
 	// The result has the form: ( G@os:Debian ) and ( L@web1,web2 )
 	idTerms := compoundTermsForMinionIDs(minions)
+	if mustBeInTarget {
+		terms = distrustBrokenPillar(terms)
+	}
 	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, idTerms, []string{")"})
 	return TargetExpression{Type: "compound", Text: words}
 }

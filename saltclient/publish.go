@@ -24,7 +24,7 @@ func (m *Masters) Publish(
 	if launch.IsFollowUp {
 		return m.publishFollowUp(ctx, launch, *job, window)
 	}
-	expanded := m.withExpandedTargets(job)
+	expanded := m.withExpandedTargets(ctx, job)
 	p, err := m.opts.Publication(launch, expanded, window)
 	if err != nil {
 		return err

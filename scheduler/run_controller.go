@@ -47,8 +47,9 @@ type runController struct {
 
 	errorDelay      time.Duration                        // current backoff after a failed step
 	resolveFailures int                                  // consecutive failures to resolve the targets
-	holds           map[string]saltpeter.ResolvedMachine // until their targets have ended
+	holds           map[string]saltpeter.ResolvedMachine // until their targets have ended; nil if not known
 
+	holdsAskedAt      time.Time             // when findHoldsAgain was first called
 	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
 	batches           []*watchedLaunchBatch // batches that are watched for silence
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
@@ -126,9 +127,6 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		return stepIdle, nil
 	}
 
-	if !r.watchingInherited && len(run.Batches) == 0 && !tooLateToStart {
-		return stepAgain, r.findHoldsAgain(ctx, run, job)
-	}
 	if len(r.holds) > 0 {
 		return stepAgain, r.endHeldTargets(ctx, view)
 	}
@@ -196,7 +194,7 @@ func (r *runController) advanceBatches(
 		if usesResources() && !hasFreeSlot() {
 			return stepIdle, nil
 		}
-		if r.leader.wrapperlessLauncherFor(job) != nil {
+		if r.leader.wrapperlessLauncherFor(job) != nil && !r.mayLackHolds(run) {
 			return r.launchWithoutWrappers(ctx, run, job)
 		}
 		return r.launchNextBatch(ctx, run, job)

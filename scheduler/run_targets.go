@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,7 +89,9 @@ func (r *runController) handleResolveError(
 func (r *runController) commitTargets(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, left []string,
 ) error {
-	r.beginWithMachines(machines)
+	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
+	r.watchingInherited = true
+	r.setHolds(machines)
 
 	if len(left)+len(r.holds) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
@@ -112,9 +115,7 @@ func (r *runController) commitTargets(
 	return r.checkTargetsWereSet(err)
 }
 
-// beginWithMachines records the holds of a run that has launched nothing, and so has no targets to take over.
-func (r *runController) beginWithMachines(machines []saltpeter.ResolvedMachine) {
-	r.watchingInherited = true
+func (r *runController) setHolds(machines []saltpeter.ResolvedMachine) {
 	r.holds = make(map[string]saltpeter.ResolvedMachine)
 	for _, m := range machines {
 		if m.Hold != "" {
@@ -123,19 +124,31 @@ func (r *runController) beginWithMachines(machines []saltpeter.ResolvedMachine) 
 	}
 }
 
-// findHoldsAgain matches a run that an earlier leader has not launched, as it may not have ended the held targets
-// either. If Salt fails for all of resolve_retry, only the minions check the targets.
+// mayLackHolds reports whether an earlier leader has set the targets, and may not have ended the held ones.
+func (r *runController) mayLackHolds(run *saltpeter.Run) bool {
+	return r.holds == nil && len(run.Batches) == 0
+}
+
+// findHoldsAgain matches a run again before its first launch. Like a new run, it starts nothing if Salt fails for all
+// of resolve_retry.
 func (r *runController) findHoldsAgain(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (err error) {
 	settings := r.leader.state.View().Settings()
+	r.holdsAskedAt = cmp.Or(r.holdsAskedAt, time.Now())
 	var machines []saltpeter.ResolvedMachine
-	if prestarter, ok := r.leader.launcherFor(settings).(Prestarter); ok && prestarter.Judged(job) {
-		machines, err = r.matchMachines(ctx, settings, run, job, withoutUpCheck)
+	if holder, ok := r.leader.launcherFor(settings).(optional.MachineHolder); ok && holder.MayHold(job) {
+		machines, err = r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, withoutUpCheck)
 	}
-	if err != nil && r.leader.clock.now() < r.firstSeen+settings.ResolveRetry {
+	switch {
+	case err == nil:
+		r.setHolds(machines)
+		return nil
+	case time.Since(r.holdsAskedAt) < max(settings.ResolveRetry, minResolveTimeout):
 		return fmt.Errorf("match the targets again: %w", err)
+	default:
+		text := "resolve targets: " + truncatedErrorText(err)
+		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, text, saltpeter.Waiting)
+		return r.leader.state.EndTargets(ctx, r.num, ends)
 	}
-	r.beginWithMachines(machines)
-	return nil
 }
 
 // endHeldTargets ends the targets that must run nothing, before any launch.
@@ -155,7 +168,7 @@ func (r *runController) endHeldTargets(ctx context.Context, view View) error {
 	})
 	err := r.leader.state.EndTargets(ctx, r.num, ends)
 	if err == nil {
-		r.holds = nil
+		clear(r.holds)
 	}
 	return err
 }

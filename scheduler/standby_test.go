@@ -71,6 +71,8 @@ func (h *harness) completeTarget(run uint64, machine string) {
 
 func (f *fakeLauncher) Place(*saltpeter.Job) string { return "here" }
 
+func (f *fakeLauncher) MayHold(*saltpeter.Job) bool { return f.holds != nil }
+
 func (f *fakeLauncher) Judged(job *saltpeter.Job) bool { return job.TargetType == "grain" }
 
 // Judge reports that only machine b has matching grains.
@@ -568,14 +570,10 @@ func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 
 // The second run falls back on the first, because Salt is down by then.
 func TestHoldSurvivesChangeOfLeader(t *testing.T) {
-	for _, outage := range []time.Duration{0, 5 * time.Second} {
+	for outage, want := range map[time.Duration]string{0: "a", 5 * time.Second: "a", 2 * time.Minute: ""} {
 		synctest.Test(t, func(t *testing.T) {
 			h, _ := newStandbyHarness(t, nil)
 			defer h.depose()
-			j := newTestJob("j")
-			j.UseWrapper = true
-			j.TargetType = "grain"
-			h.model.putJob(j, time.Now().Unix())
 			h.launcher.holds = map[string]string{"b": optional.HoldPrefix}
 			h.model.injectErr = func(command string) error { return map[string]error{"ends": ErrNotLeading}[command] }
 			h.lead()
@@ -591,8 +589,8 @@ func TestHoldSurvivesChangeOfLeader(t *testing.T) {
 			h.launcher.mu.Unlock()
 			time.Sleep(30 * time.Second)
 
-			if got := drainLogLines(h, "publish"); !strings.HasSuffix(got, " to a") || strings.Contains(got, "\n") {
-				t.Errorf("got %q, want one publish to a", got)
+			if _, got, _ := strings.Cut(drainLogLines(h, "publish"), "publish 10 to "); got != want {
+				t.Errorf("after an outage of %s, the first run went to %q, want %q", outage, got, want)
 			}
 		})
 	}

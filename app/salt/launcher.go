@@ -85,6 +85,7 @@ type saltLauncher struct{ *saltclient.Masters }
 
 // The scheduler finds these optional interfaces by type assertion.
 var (
+	_ optional.MachineHolder      = saltLauncher{}
 	_ optional.MachineLocator     = saltLauncher{}
 	_ optional.StreamingJudge     = saltLauncher{}
 	_ scheduler.DirectLauncher    = saltLauncher{}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -58,6 +60,10 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	}
 
 	var masterErrors []string // from Salt masters that could not evaluate an expression
+	unchecked := map[string]bool{}
+	for _, m := range matches {
+		maps.Copy(unchecked, sets.Of(m.matched.Unchecked))
+	}
 	for _, j := range result.Jobs {
 		m := matches[targetExpressionOf(j)]
 		m.addProblems(result, j.Name)
@@ -66,6 +72,9 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 
 	slices.Sort(masterErrors)
 	c.printNotices(slices.Compact(masterErrors)...)
+	if len(unchecked) > 0 {
+		c.printNotices(describeUnchecked(slices.Sorted(maps.Keys(unchecked))))
+	}
 	return nil
 }
 
@@ -111,9 +120,6 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 		}
 		result.AddTargetsProblem(job, level, e.Message, e.Hint)
 		return
-	}
-	if unchecked := m.matched.Unchecked; len(unchecked) > 0 {
-		result.AddTargetsProblem(job, config.LevelNote, describeUnchecked(unchecked), uncheckedHint)
 	}
 	if len(m.matched.Machines) == 0 {
 		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")

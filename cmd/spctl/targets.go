@@ -44,7 +44,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 		}
 	}
 	if len(t.Unchecked) > 0 {
-		warnings = append(warnings, describeUnchecked(t.Unchecked)+"; "+uncheckedHint)
+		warnings = append(warnings, describeUnchecked(t.Unchecked))
 	}
 	if t.Maintenance != "" {
 		warnings = append(warnings, "the job does not start now: "+t.Maintenance)
@@ -52,12 +52,11 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	c.printWarnings(warnings...)
 }
 
-const uncheckedHint = "see: spctl doctor MACHINE"
-
 // describeUnchecked explains [api.Matched.Unchecked].
 func describeUnchecked(machines []string) string {
 	return units.JoinNames(machines, len(machines), maxListedUnknownMachines) +
-		": left out, because the pillar has errors, or the minion is down and no master has its data"
+		": left out, because the pillar has errors, or the minion is down and no master has its data; " +
+		"see: spctl doctor MACHINE"
 }
 
 // targetTable returns a table of the matched machines. It has a MASTER column only with Salt, and an UP column only if

@@ -21,6 +21,11 @@ type DepartureRecorder interface {
 	) error
 }
 
+// MachineHolder is implemented by launchers that set ResolvedMachine.Hold for some jobs.
+type MachineHolder interface {
+	MayHold(job *saltpeter.Job) bool
+}
+
 // MachineLocator is implemented by launchers that have several ways to reach a machine.
 type MachineLocator interface {
 	// Locate finds out which way reaches each machine now.
