@@ -159,10 +159,8 @@ func (p *localProcess) isOutputOpen() (isOpen bool) {
 func DescribeSurvivors(proc Process) string {
 	const maxPIDs = 10
 	switch p := proc.(type) {
-	case *ProcessWithWarning:
-		return DescribeSurvivors(p.Process)
-	case *secretMaskingProcess:
-		return DescribeSurvivors(p.Process)
+	case interface{ Unwrap() Process }:
+		return DescribeSurvivors(p.Unwrap())
 	case *localProcess:
 		if pids := slices.Sorted(maps.Keys(p.findRemainingProcesses())); len(pids) > 0 {
 			return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
