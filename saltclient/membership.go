@@ -83,8 +83,8 @@ func (f machineFacts) describeConflict(machine string) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s: run salt %[2]s saltutil.refresh_pillar, or stop its minion and run salt-key -d %[2]s",
-		problem, shellQuote(machine))
+	return fmt.Sprintf("%s: run salt %[2]s saltutil.refresh_pillar; "+
+		"to retire it, stop its minion and run salt-key -d %[2]s", problem, shellQuote(machine))
 }
 
 // jobMachines holds the decisions about one expression. It is shared between callers, and must not be modified.
