@@ -63,3 +63,20 @@ func TestFirstFailoverIsFastDespiteShortage(t *testing.T) {
 		}
 	})
 }
+
+func TestBusyLeaderStepsDownBeforeWatchdogEndsIt(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Slow = 10 })
+		defer tc.stopAll()
+		tc.reportShortage(leader)
+
+		for _, id := range tc.otherIDs(leader) {
+			tc.crash(id)
+		}
+		time.Sleep(time.Minute)
+
+		if err := tc.stop(leader); err != nil {
+			t.Errorf("the node failed: %v", err)
+		}
+	})
+}

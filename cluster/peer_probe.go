@@ -111,8 +111,9 @@ func (n *Node) adjustRaftConfig(slowestWrite time.Duration) {
 	conf.ElectionTimeout = max(conf.ElectionTimeout, writesPerElection*slowestWrite)
 	conf.SnapshotThreshold = n.snapshotThreshold()
 	lease := n.cfg.Timings.Lease
-	if isShort {
-		lease *= 2 * busyTimeoutFactor
+	if isShort { // a leader without a majority must still step down before its watchdog ends it
+		stallLimit := n.cfg.Timings.Tick * time.Duration(n.cfg.Timings.StallTicks)
+		lease = max(lease, min(2*busyTimeoutFactor*lease, stallLimit/2))
 	}
 	n.reloadRaftConfig(conf, lease)
 }
