@@ -32,10 +32,9 @@ func (l *leaderTermState) queues() [3]*launchQueue {
 	return [...]*launchQueue{l.queue, l.newRuns, l.saltQueue}
 }
 
-// isBacklogLocked reports whether a job's machines have waited long for the nodes. If Salt's window has grown to its
-// limit instead, the machines are mostly off.
-func (q *launchQueue) isBacklogLocked(share backlog.Share) bool {
-	return share.LaunchAge >= backlog.MinAge && (q.isCongested == nil || q.size < maxWindowSize)
+// isBacklogLocked reports whether a job's machines have waited long for the nodes.
+func (q *launchQueue) isBacklogLocked(job string, share backlog.Share) bool {
+	return share.LaunchAge >= backlog.MinAge && (q.isOverloaded == nil || q.isOverloaded(job, share.LaunchAge))
 }
 
 func (q *launchQueue) addBacklog(shares backlog.ByJob) {
@@ -50,7 +49,7 @@ func (q *launchQueue) addBacklog(shares backlog.ByJob) {
 		}
 	}
 	for name, job := range q.jobs {
-		if share := job.share(now); q.isBacklogLocked(share) {
+		if share := job.share(now); q.isBacklogLocked(name, share) {
 			shares.Add(name, share)
 		}
 	}
@@ -74,7 +73,7 @@ func (q *launchQueue) backlogOf(name string) (share backlog.Share, wait time.Dur
 	}
 	now := q.clock.now()
 	share = job.share(now)
-	if !q.isBacklogLocked(share) {
+	if !q.isBacklogLocked(name, share) {
 		return backlog.Share{}, 0
 	}
 	machinesPerRun := share.Machines / max(len(job.launches), 1)

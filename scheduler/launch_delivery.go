@@ -7,7 +7,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A launch is a request to start a wrapper on each machine of a batch, and a publisher is the goroutine that sends it.
@@ -27,34 +26,33 @@ func (t *silenceTracker) recordPublishAttempt(
 	unreached, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
 	allFailed := err != nil && !isPartialFailure
 
-	triedAll := publishedPart == nil || len(publishedPart.Targets) >= len(batch.targets)
-	var tried map[uint32]bool
-	if !triedAll {
-		tried = sets.Of(publishedPart.Targets)
-	}
-
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, target := range batch.targets {
-		if target.reachedAt != never {
-			continue // an earlier attempt reached the machine
-		}
-		if !triedAll && !tried[target.ref.Target] {
-			continue
+	record := func(target *watchedTarget) {
+		if target.reachedAt != never || target.batch != batch {
+			return // an earlier attempt reached the machine
 		}
 		if allFailed {
 			target.publishFailure = truncatedErrorText(err)
-			continue
+			return
 		}
 		target.publishFailure = plain.Truncate(unreached[target.machine.name], maxLauncherErrorBytes)
 		if target.publishFailure != "" {
-			continue // the attempt missed this machine
+			return // the attempt missed this machine
 		}
 
 		target.reachedAt = now
 		reachedAny = true
 		// The delay before a ping starts now, so the time of the target's next check must be computed again.
 		t.scheduleImmediateCheckLocked(target, now)
+	}
+
+	if publishedPart != nil {
+		t.eachTarget(publishedPart, record)
+		return reachedAny
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, target := range batch.targets {
+		record(target)
 	}
 	return reachedAny
 }

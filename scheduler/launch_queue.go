@@ -38,10 +38,13 @@ type launchQueue struct {
 	minSize int
 	// isCongested is a further reason to shrink the window. It may be nil.
 	isCongested func() bool
-	isBusy      chan struct{} // wakes resizeWhileBusy; capacity 1
+	// isOverloaded is a further condition for a job's wait to count as backlog. It may be nil.
+	isOverloaded func(job string, wait time.Duration) bool
+	isBusy       chan struct{} // wakes resizeWhileBusy; capacity 1
 
-	mu         sync.Mutex // guards the fields below, and all jobs and tickets
-	size, used int        // places of the window
+	mu         sync.Mutex    // guards the fields below, and all jobs and tickets
+	size, used int           // places of the window
+	shrunkAt   time.Duration // when resize last found the nodes busy, or 0
 	// sent holds the targets that have a place, and whose wrappers have not asked to start yet.
 	sent         map[saltpeter.TargetRef]bool
 	answering    int  // requests that have a place
@@ -269,6 +272,7 @@ func (q *launchQueue) resize(cpuWait time.Duration) {
 		switch {
 		case (cpuWait > maxCPUWait || isCongested) && q.isBusyLocked():
 			q.size = max(q.size*3/4, q.minSize)
+			q.shrunkAt = q.clock.now()
 		case cpuWait < maxCPUWait/2 && len(q.jobs) > 0 && !isStalled:
 			q.size = min(q.size*9/8, maxWindowSize)
 		}

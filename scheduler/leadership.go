@@ -26,6 +26,7 @@ type leaderTermState struct {
 	saltQueue   *launchQueue       // limits the wrappers that Salt starts
 
 	handshakesQueuedAt atomic.Int64 // a reading of clock, or 0
+	saltFailingSince   sync.Map     // a reading of clock for each job whose large launches reach no machine
 
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
@@ -53,6 +54,7 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	l.saltQueue = newLaunchQueue(l.clock)
 	l.saltQueue.minSize = minSaltWindowSize
 	l.saltQueue.isCongested = l.areNewWrappersWaiting
+	l.saltQueue.isOverloaded = l.isSaltQueueOverloaded
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)

@@ -25,7 +25,6 @@ type launchPublisher struct {
 	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
 	running    sync.WaitGroup
-	hasFailed  atomic.Bool // the last attempt has reached no machine
 
 	held           *inbox[*saltpeter.Launch] // the machines that await Salt
 	standbyTickets atomic.Int32              // parts of the launch that queue for standby wrappers
@@ -49,7 +48,11 @@ func (p *launchPublisher) stop() {
 // deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
 // the launcher for the other machines.
 func (p *launchPublisher) deliverToMachines(ctx context.Context) {
-	withStandby, rest := p.splitByStandby(ctx, p.launch)
+	launch := p.launch
+	if p.isTakenOver { // some commands may be running already
+		launch = p.keepTargetsAwaitingWrapper(launch)
+	}
+	withStandby, rest := p.splitByStandby(ctx, launch)
 	p.queueForStandbys(ctx, &p.running, withStandby)
 	p.holdForSalt(rest)
 	p.publishHeldMachines(ctx)
@@ -69,17 +72,13 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 	p.waitForMachineCapacity(ctx)
 
 	leader := p.controller.leader
-	windowStart := p.batch.startedAt + leader.silence.longestQueueTime(part)
 	resends := 0 // how often the launch was sent again to machines that it had already reached
-	var lastErr error
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		// Select the machines that still need the launch.
 		settings := leader.state.View().Settings()
+		windowStart := p.batch.startedAt + leader.silence.longestQueueTime(part)
 		windowExpired := leader.clock.now() >= windowStart+settings.StartWindow
 		pending := p.keepTargetsAwaitingWrapper(part)
-		if windowExpired && lastErr != nil && p.hasFailed.Load() {
-			p.failHeldMachines(lastErr)
-		}
 		if pending == nil || windowExpired {
 			return
 		}
@@ -103,8 +102,7 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 
 		_, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
 		reachedAny := err == nil || isPartialFailure
-		hadFailed := p.hasFailed.Swap(!reachedAny)
-		lastErr = err
+		p.recordPublishOutcome(reachedAny)
 		mayResend := !guaranteed && resends != len(resendDelayFactors)
 		switch {
 		case reachedAny && mayResend:
@@ -120,19 +118,12 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 		default:
 			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 				"run", pending.RunID, "launch", pending.ID.String(), "err", err)
-			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
-			// splitByStandby).
-			candidates := pending
-			if !reachedAny && !hadFailed {
-				if held := p.keepHeldForSalt(p.launch); held != nil {
-					candidates = joinLaunches(pending, held)
-				}
-			}
-			withStandby, _ := p.splitByStandby(ctx, candidates)
+			// Try the standby wrappers again. More of them are eligible once Salt has failed (see splitByStandby).
+			withStandby, _ := p.splitByStandby(ctx, pending)
 			p.queueForStandbys(ctx, &p.running, withStandby)
 			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
 			if !reachedAny && p.takesTurns() {
-				p.awaitRetryTurn(ctx, pending, windowStart+settings.StartWindow-leader.clock.now())
+				p.awaitRetryTurn(ctx, pending)
 			}
 		}
 	}

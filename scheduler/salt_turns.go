@@ -54,6 +54,7 @@ func (p *launchPublisher) hasTimeToWait() bool {
 // publishHeldMachines starts wrappers on the machines from holdForSalt, until ctx is done.
 func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 	leader := p.controller.leader
+	startWatching := sync.OnceFunc(func() { p.running.Go(func() { p.watchForSaltOutage(ctx) }) })
 	p.held.consume(ctx, func(parts []*saltpeter.Launch) {
 		if len(parts) == 0 {
 			return
@@ -66,6 +67,7 @@ func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 		switch due := p.keepDueForSalt(joinLaunches(slices.Concat(parts, p.held.drain())...)); {
 		case due == nil:
 		case takesTurns:
+			startWatching()
 			leader.restartIdleSaltWindow()
 			tooLate := p.takeTurns(ctx, leader.saltQueue, due, func(part, _ *saltpeter.Launch) {
 				p.running.Go(func() { p.useSaltTurn(ctx, part) })
@@ -92,14 +94,10 @@ func (p *launchPublisher) awaitConnectedMachines(ctx context.Context) {
 	}
 }
 
-func (p *launchPublisher) keepHeldForSalt(part *saltpeter.Launch) *saltpeter.Launch {
-	return p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == awaitsSaltTurn })
-}
-
 // keepDueForSalt returns the machines that still await Salt, or nil. It keeps holding those that are about to have a
 // usable standby wrapper.
 func (p *launchPublisher) keepDueForSalt(part *saltpeter.Launch) *saltpeter.Launch {
-	part = p.keepHeldForSalt(part)
+	part = p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == awaitsSaltTurn })
 	if part == nil {
 		return nil
 	}
@@ -152,28 +150,6 @@ func (p *launchPublisher) releaseToSalt(part *saltpeter.Launch) *saltpeter.Launc
 		return t.wait == awaitsSaltTurn
 	})
 	return cmp.Or(released, emptyPartOf(p.launch))
-}
-
-// awaitRetryTurn paces a part that has reached no machine. Otherwise all parts would go out together after an outage.
-func (p *launchPublisher) awaitRetryTurn(ctx context.Context, part *saltpeter.Launch, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	q := p.controller.leader.saltQueue
-	q.update(func() { q.size = min(q.size, firstWindowSize) })
-	p.takeTurns(ctx, q, part,
-		func(turn, _ *saltpeter.Launch) { q.beginPublish(len(turn.Targets), len(turn.Targets))() })
-}
-
-// failHeldMachines gives the queued machines the error of a part that has failed for its whole start window.
-func (p *launchPublisher) failHeldMachines(err error) {
-	leader := p.controller.leader
-	held := p.releaseToSalt(p.launch)
-	now := leader.clock.now()
-	leader.silence.recordPublishAttempt(p.batch, held, now, err)
-	leader.silence.eachTarget(held, func(t *watchedTarget) {
-		t.queueTime = 0
-		leader.silence.scheduleImmediateCheckLocked(t, now)
-	})
 }
 
 // machinesWithSeveralLaunches returns the machines of a part on which another launch awaits a wrapper too. It

@@ -170,7 +170,7 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s",
 			name, settings.StartWindow)
 	case target.publishFailure != "":
-		return "launch failed: " + target.publishFailure
+		return target.describePublishFailure()
 	case lastPing.answered && lastPing.startedAt >= target.reachedAt: // answered since the launch reached it
 		return fmt.Sprintf(
 			"%s answered ping but sp_wrapper did not report within %s: check that it is installed there, "+

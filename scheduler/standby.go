@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -90,11 +91,7 @@ func (p *launchPublisher) splitByStandby(
 	needsConfirmation := prestarter.Judged(p.job)
 	var confirmed map[string]bool
 	if needsConfirmation {
-		var cannotAsk bool
-		confirmed, cannotAsk = leader.prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, p.hasFailed.Load())
-		if confirmed == nil && cannotAsk {
-			confirmed = machinesThatCompletedLastRun(view, run)
-		}
+		confirmed = p.findConfirmedMachines(view, run, launch)
 	}
 
 	var restTargets []uint32
@@ -104,6 +101,30 @@ func (p *launchPublisher) splitByStandby(
 		}
 	}
 	return splitLaunch(launch, restTargets)
+}
+
+// findConfirmedMachines returns the machines of a launch that count as matching. Older evidence is enough for those
+// that Salt has just failed to reach.
+func (p *launchPublisher) findConfirmedMachines(
+	view View, run *saltpeter.Run, launch *saltpeter.Launch,
+) map[string]bool {
+	leader := p.controller.leader
+	found := make(map[string]bool, len(launch.Machines))
+	add := func(machines []string, hasPublishFailed bool) {
+		confirmed, cannotAsk := leader.prefetcher.machinesWithConfirmedMatch(p.job, machines, hasPublishFailed)
+		if confirmed == nil && cannotAsk {
+			confirmed = machinesThatCompletedLastRun(view, run)
+		}
+		for _, machine := range machines {
+			found[machine] = found[machine] || confirmed[machine]
+		}
+	}
+
+	add(launch.Machines, false)
+	if unreached := leader.silence.publishFailures(launch); len(unreached) > 0 {
+		add(slices.Collect(maps.Keys(unreached)), true)
+	}
+	return found
 }
 
 // handToStandbyWrappers sends a launch at once. It returns the targets that definitely did not receive it.

@@ -63,6 +63,11 @@ func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < o
 
 func (w *watchedTarget) heapIndexPtr() *int { return &w.heapIndex }
 
+// isUnreached reports whether neither the launcher nor a wrapper has reached the machine with this launch.
+func (w *watchedTarget) isUnreached() bool { return w.reachedAt == never && !w.wrapperSeen }
+
+func (w *watchedTarget) describePublishFailure() string { return "launch failed: " + w.publishFailure }
+
 func (w *watchedTarget) addTo(part *saltpeter.Launch) {
 	part.Machines = append(part.Machines, w.machine.name)
 	part.Targets = append(part.Targets, w.ref.Target)
