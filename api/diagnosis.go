@@ -25,7 +25,7 @@ type Matched struct {
 	// Unknown is the number of listed machines for which [MatchedMachine.Known] is false.
 	Unknown int `json:"unknown,omitempty"`
 	// Unchecked lists the machines that are left out although they might match. Their pillar has errors, or they are
-	// down and no master has their data.
+	// silent and no master has their data.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 

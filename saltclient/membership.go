@@ -28,7 +28,7 @@ const (
 // machineFacts is what is known about one machine and one expression.
 type machineFacts struct {
 	isMember   bool    // it was part of the last run
-	wasMember  bool    // before an edit of the targets; a broken pillar is then no reason to leave
+	wasMember  bool    // before an edit of the targets; missing data is then no reason to leave
 	isKeyGone  bool    // on every master
 	isListed   bool    // the expression spells out its name
 	usesPillar bool    // the expression does
@@ -61,7 +61,7 @@ func (f machineFacts) decide() decision {
 		return held
 	case f.isMember:
 		return included
-	case f.cache == unknown && f.minion == yes:
+	case f.cache == unknown && (f.minion == yes || f.wasMember):
 		return included
 	default:
 		return excluded

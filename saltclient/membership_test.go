@@ -174,7 +174,7 @@ func TestNewLeaderExpandsNodegroupBeforeLaunch(t *testing.T) {
 func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		s.membersBeforeEdit = []string{"db1", "off", "web"}
+		s.membersBeforeEdit = []string{"db1", "web"}
 		s.UpdateMinion("db1", breakPillar)
 		s.UpdateMinion("db2", breakPillar)
 		for id, isDown := range map[string]bool{"web": false, "off": true} {
@@ -189,6 +189,19 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 		if want := []string{"db2", "off"}; err != nil || !slices.Equal(unchecked, want) {
 			t.Errorf("unchecked = %q (%v), want %q", unchecked, err, want)
 		}
+	})
+}
+
+func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.membersBeforeEdit = []string{"db1", "db2", "web"}
+		for id, isDown := range map[string]bool{"db2": true, "web": false, "dead-key": true} {
+			s.UpdateMinion(id, func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, isDown })
+		}
+
+		s.assertMachines("G@role:db", "db1 db2")
+		s.assertMachines("G@role:db and not db2", "db1")
 	})
 }
 

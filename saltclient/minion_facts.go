@@ -50,7 +50,7 @@ func (m *Masters) gatherFacts(
 	}
 	members, _ := m.opts.LastRun(e)
 	update(members, func(f *machineFacts) { f.isMember = true })
-	if len(members) == 0 && usesPillar && m.opts.RunBeforeEdit != nil && m.canAsk(expanded) {
+	if len(members) == 0 && usesData && m.opts.RunBeforeEdit != nil && m.canAsk(expanded) {
 		update(machinesAmong(m.opts.RunBeforeEdit(e), byID.all), func(f *machineFacts) { f.wasMember = true })
 	}
 	update(settled.all, func(f *machineFacts) { f.id = yes })

@@ -55,7 +55,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 // describeUnchecked explains [api.Matched.Unchecked].
 func describeUnchecked(machines []string) string {
 	return units.JoinNames(machines, len(machines), maxListedUnknownMachines) +
-		": left out, because the pillar has errors, or the minion is down and no master has its data; " +
+		": left out, because the minion hasn't answered and no master has its data, or its pillar has errors; " +
 		"see: spctl doctor MACHINE"
 }
 
