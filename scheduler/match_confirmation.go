@@ -70,11 +70,20 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	start := time.Now()
 	asksAll := start.Sub(entry.confirmedAt) > grainsConfirmationInterval
 	isRetryDue := start.Sub(entry.askedAt) >= unconfirmedRetryInterval
+	// A machine that has never confirmed is probably off, unless it has run the job meanwhile.
+	ranLastTime := sync.OnceValue(func() map[string]bool {
+		view := p.leader.state.View()
+		if status, ok := view.Job(job.Name); ok && status.LastRun != nil {
+			return machinesThatCompleted(view, status.LastRun)
+		}
+		return nil
+	})
 	var asked []string
 	for _, m := range matched {
 		question, wasConfirmed := entry.confirmed[m.Machine]
 		isOutdated := wasConfirmed && question.connections < p.connected[m.Machine].number
-		if asksAll || isOutdated || (entry.unrenewed[m.Machine] && isRetryDue) {
+		needsRetry := isRetryDue && (entry.unrenewed[m.Machine] || (!wasConfirmed && ranLastTime()[m.Machine]))
+		if asksAll || isOutdated || needsRetry {
 			asked = append(asked, m.Machine)
 		}
 	}

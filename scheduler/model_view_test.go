@@ -32,6 +32,9 @@ func (v modelView) Job(name string) (saltpeter.JobStatus, bool) {
 	status := j.status()
 	for _, num := range slices.Backward(v.model.order) {
 		r := v.model.runs[num]
+		if r.Job == name && status.LastRun == nil {
+			status.LastRun = new(r.Run)
+		}
 		if r.Job == name && r.State.Final() && (status.LastEnd == nil || num == j.failedRun) {
 			copied := r.Run
 			status.LastEnd = &copied

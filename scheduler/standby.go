@@ -181,9 +181,13 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 	if last == nil {
 		return nil
 	}
+	return machinesThatCompleted(view, last)
+}
+
+func machinesThatCompleted(view View, run *saltpeter.Run) map[string]bool {
 	ran := make(map[string]bool)
 	const firstTarget = 0
-	view.TargetsOf(last.Num, firstTarget, func(t saltpeter.Target) bool {
+	view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.OK || t.State == saltpeter.Failed || t.State == saltpeter.TimedOut {
 			ran[t.Machine] = true
 		}

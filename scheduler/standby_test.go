@@ -229,7 +229,7 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 		time.Sleep(11*time.Minute + time.Second) // just past the 11th tick
 		got := drainLogLines(h, "judge", "hand", "publish")
 		if !strings.HasPrefix(got, "+45 judge a b for j\n+60 hand 10 to b\n+60 publish 10 to a\n") ||
-			strings.Count(got, "judge") != 2 || strings.Count(got, "to b") != 11 {
+			strings.Count(got, "judge a b") != 2 || strings.Count(got, "to b") != 11 {
 			t.Error(got)
 		}
 	})
@@ -325,6 +325,32 @@ func TestMachineThatMissesRegularConfirmationIsAskedAgain(t *testing.T) {
 
 		if got := drainLogLines(h, "hand"); got == "" {
 			t.Error("no launch went to the waiting wrapper")
+		}
+	})
+}
+
+// Machine b is too busy to answer the first question, but then runs the command. Machine a is off.
+func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+		h.launcher.onPublish = func(launch *saltpeter.Launch) {
+			if slices.Contains(launch.Machines, "b") {
+				go h.completeTarget(launch.Run, "b")
+			}
+		}
+		h.launcher.down = map[string]bool{"a": true}
+		h.launcher.isDemoted.Store(true)
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(70 * time.Second)
+		h.model.drainLog()
+
+		h.launcher.isDemoted.Store(false)
+		time.Sleep(time.Minute)
+
+		if got, want := drainLogLines(h, "judge", "hand"), "+105 judge b for j\n+120 hand 20 to b"; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 }
