@@ -121,6 +121,9 @@ type crashLink struct {
 	wrapper.Link
 	injector     *injector
 	lastWasGrant bool // whether the last message received was a grant
+	// sending is held from a message's point "before" to its point "after". Another goroutine receives, and could
+	// otherwise act on the answer first.
+	sending sync.Mutex
 }
 
 func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
@@ -131,6 +134,8 @@ func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
 	if point == "" {
 		return l.Link.Send(ctx, m)
 	}
+	l.sending.Lock()
+	defer l.sending.Unlock()
 	l.injector.hit(point + ".before")
 	err := l.Link.Send(ctx, m)
 	l.injector.hit(point + ".after")
@@ -146,6 +151,8 @@ func (l *crashLink) Recv(ctx context.Context) (*wire.Message, error) {
 	m, err := l.Link.Recv(ctx)
 	l.lastWasGrant = err == nil && m.Type == wire.TypeGrant
 	if l.lastWasGrant {
+		l.sending.Lock()
+		defer l.sending.Unlock()
 		l.injector.hit("grant.before")
 	}
 	return m, err
