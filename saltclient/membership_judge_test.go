@@ -122,7 +122,7 @@ func (s *judgedSite) disturb() (doLookupsFail bool) {
 	for range s.rng.IntN(4) {
 		m, master := s.machines[s.rng.IntN(len(s.machines))], s.rng.IntN(2)
 		m.calmRuns = 0
-		switch choice := s.rng.IntN(14); {
+		switch choice := s.rng.IntN(15); {
 		case choice < 2:
 			m.role = map[string]string{"db": "web", "web": "db"}[m.role]
 			m.cached[master] = m.role // as after a highstate
@@ -152,6 +152,9 @@ func (s *judgedSite) disturb() (doLookupsFail bool) {
 			lookups := []string{"resolve", "standings"}
 			failing.InjectFault(salttest.Fault{Ops: lookups[:1], Calls: 1 + s.rng.IntN(2)}) // these succeed
 			failing.InjectFault(salttest.Fault{Ops: lookups[s.rng.IntN(2):], Err: saltclient.ErrUnreachable})
+		case choice == 14 && s.membersBeforeEdit == nil: // the targets are reworded, maybe to those of another job
+			s.membersBeforeEdit = s.members
+			s.members = s.members[:s.rng.IntN(len(s.members)+1)]
 		}
 	}
 	return doLookupsFail
@@ -218,13 +221,15 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 		m.calmRuns++
 	}
 	if err == nil {
-		s.members = machines
+		s.members, s.membersBeforeEdit = machines, nil
 	}
 	time.Sleep(70 * time.Second)
 }
 
 func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
-	wasMember := slices.Contains(s.members, m.name)
+	// After an edit, a cache that denies the role looks like the edit's purpose.
+	wasMemberBeforeEdit := slices.Contains(s.membersBeforeEdit, m.name)
+	wasMember := slices.Contains(s.members, m.name) || (wasMemberBeforeEdit && !m.isCachedAs("web"))
 	canRun := m.hasKey && !m.isDown && !m.inMaintenance
 	isByID := m.name == alwaysWanted
 	hasLookups, isCalm := m.calmRuns >= 0, m.calmRuns >= 1
@@ -236,7 +241,7 @@ func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
 	if (wasMember || isInRun) && canRun && m.own == "db" && !(isDisputed && s.usesPillar) {
 		s.check(m, hasRun, "a healthy machine was skipped")
 	}
-	if !wasMember && m.isDown && !m.isCachedAs("db") && !isByID {
+	if !wasMember && !wasMemberBeforeEdit && m.isDown && !m.isCachedAs("db") && !isByID {
 		s.check(m, !isInRun, "a silent minion has joined without data")
 	}
 	if hasLookups && m.hasKey && m.isDown && (isByID || m.isCachedAs("db")) {

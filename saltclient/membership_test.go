@@ -202,7 +202,29 @@ func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
 
 		s.assertMachines("G@role:db", "db1 db2")
 		s.assertMachines("G@role:db and not db2", "db1")
+
+		s.members = []string{"db1"} // of another job with the same targets
+		s.assertMachines("G@role:db", "db1 db2")
 	})
+}
+
+// The fake doesn't expand a nodegroup inside a compound expression, so minions can't be asked, as through salt-api.
+func TestEditToNodegroupKeepsOnlyMachinesThatMayMatch(t *testing.T) {
+	for _, version := range []int{3007, 3008} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.OmitsUncached = version == 3008
+			s.DefineNodegroup("databases", "G@role:db")
+			s.membersBeforeEdit = []string{"db1", "db2", "db3", "web"}
+			s.UpdateMinion("db3", func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
+			for id, isDown := range map[string]bool{"db2": true, "db3": false, "web": false, "dead-key": true} {
+				s.UpdateMinion(id, func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, isDown })
+			}
+
+			// Salt 3008 sends no ping to a minion without data, so the silence of web proves nothing there.
+			s.assertMachines("N@databases", map[int]string{3007: "db1 db2 db3", 3008: "db1 db2 db3 web"}[version])
+		})
+	}
 }
 
 func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {

@@ -50,7 +50,7 @@ func (m *Masters) gatherFacts(
 	}
 	members, _ := m.opts.LastRun(e)
 	update(members, func(f *machineFacts) { f.isMember = true })
-	if len(members) == 0 && usesData && m.opts.RunBeforeEdit != nil && m.canAsk(expanded) {
+	if usesData && m.opts.RunBeforeEdit != nil {
 		update(machinesAmong(m.opts.RunBeforeEdit(e), byID.all), func(f *machineFacts) { f.wasMember = true })
 	}
 	update(settled.all, func(f *machineFacts) { f.id = yes })
@@ -66,7 +66,7 @@ func (m *Masters) gatherFacts(
 		}
 	}
 
-	m.addMinionAnswers(ctx, expanded, facts)
+	m.addMinionAnswers(ctx, expanded, facts, found.all)
 	// If a minion's own master lacks its data, another master's no may be from long ago.
 	disputed := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return facts[id].minion != yes })
 	for c, answer := range usable.answers {

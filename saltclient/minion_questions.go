@@ -21,13 +21,19 @@ const (
 	matchFunction = "match.compound"
 )
 
-// addMinionAnswers asks the minions whose answers can change the decision.
-func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, facts map[string]machineFacts) {
-	var members, newcomers []string
+// addMinionAnswers asks the minions whose answers can change the decision. matched holds the masters' matches.
+func (m *Masters) addMinionAnswers(
+	ctx context.Context, e TargetExpression, facts map[string]machineFacts, matched []string,
+) {
+	var members, formerMembers, newcomers []string
 	for machine, f := range facts {
-		if f.needsAnswer() && (f.isMember || f.wasMember) {
+		switch {
+		case !f.needsAnswer():
+		case f.isMember:
 			members = append(members, machine)
-		} else if f.needsAnswer() {
+		case f.wasMember:
+			formerMembers = append(formerMembers, machine)
+		default:
 			newcomers = append(newcomers, machine)
 		}
 	}
@@ -39,20 +45,26 @@ func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, fact
 		}
 	}
 
-	// A newcomer's no lasts, because a change of its data would fill the cache.
+	// The no of a minion without data lasts, because a change of its data would fill the cache.
 	key := time.Now().Truncate(m.refusalPeriod()).String() + e.cacheKey()
 	refused, _ := m.refusals.lookup(key)
-	refused = machinesAmong(refused, newcomers)
+	refused = machinesAmong(refused, slices.Concat(newcomers, formerMembers))
+	formerMembers = machinesExcept(formerMembers, refused)
 	var joining, refusing []string
 	var wg sync.WaitGroup
 	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), newcomerWait) })
 
-	staying, leaving := []string(nil), members // where no minion can say no, the cache is final
+	var staying, leaving []string
 	if m.canAsk(e) {
-		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), members, answerWait)
+		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), slices.Concat(members, formerMembers), answerWait)
+	} else {
+		// No minion can say no. The cache is final, and so is the silence of a minion that is up and gets the ping.
+		up := m.findAnsweringMinions(ctx, machinesAmong(formerMembers, matched), answerWait)
+		staying, _ = m.askMinions(ctx, e, up, answerWait)
+		leaving = slices.Concat(members, machinesExcept(up, staying))
 	}
 	wg.Wait()
-	m.refusals.store(key, slices.Concat(refused, refusing))
+	m.refusals.store(key, slices.Concat(refused, refusing, machinesAmong(leaving, formerMembers)))
 	set(slices.Concat(joining, staying), yes)
 	set(slices.Concat(refused, refusing, leaving), no)
 }

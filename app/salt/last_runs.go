@@ -92,7 +92,15 @@ func (f *lastRunFinder) machinesBeforeEdit(e saltclient.TargetExpression) (membe
 			if searched++; len(run.Machines) > 0 || run.Counts.Total() == 0 {
 				return searched < maxSearchedRuns
 			}
-			if job, ok := view.Definition(run.Digest); ok && targetsKey(job.TargetType, job.Targets) != key {
+			job, ok := view.Definition(run.Digest)
+			if !ok {
+				return false
+			}
+			switch targetsKey(job.TargetType, job.Targets) {
+			case key:
+			case targetsKey("glob", []string{"*"}): // has every dead key, and the run has reported those
+				members = appendMembers(members, view, run.Num, saltpeter.Unreachable, saltpeter.NotStarted)
+			default:
 				members = appendMembers(members, view, run.Num)
 			}
 			return false
@@ -101,9 +109,10 @@ func (f *lastRunFinder) machinesBeforeEdit(e saltclient.TargetExpression) (membe
 	return members
 }
 
-func appendMembers(members []string, view *fsm.View, run uint64) []string {
+func appendMembers(members []string, view *fsm.View, run uint64, except ...saltpeter.TargetState) []string {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched {
+		if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched &&
+			!slices.Contains(except, t.State) {
 			members = append(members, t.Machine)
 		}
 		return true

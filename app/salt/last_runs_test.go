@@ -35,21 +35,25 @@ func TestLastRunHasOnlyMachinesThatTheTargetsMatched(t *testing.T) {
 }
 
 func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
-	store := apptest.NewStore(t, nil)
-	store.Activate(apptest.NewJob("j"))
-	edited := apptest.NewJob("j")
-	edited.Targets = []string{"m*"}
-	finder := lastRunFinder{state: store.Store}
+	tests := map[string][]string{"?*": {"dead", "up"}, "*": {"up"}} // by the targets before the edit
+	for targets, wantAfterEdit := range tests {
+		store := apptest.NewStore(t, nil)
+		original, edited := apptest.NewJob("j"), apptest.NewJob("j")
+		original.AllowOverlap, edited.AllowOverlap = true, true
+		original.Targets, edited.Targets = []string{targets}, []string{"m*"}
+		store.Activate(original)
+		finder := lastRunFinder{state: store.Store}
 
-	for i, want := range [][]string{{"m1"}, nil} {
-		request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
-		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, Down: []int{0}})
-		store.Activate(edited)
+		for i, want := range [][]string{wantAfterEdit, nil} {
+			request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
+			num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+			store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"dead", "up"}, Down: []int{0}})
+			store.Activate(edited)
 
-		got := finder.machinesBeforeEdit(saltclient.TargetExpression{Type: "glob", Text: edited.Targets})
-		if !slices.Equal(got, want) {
-			t.Errorf("after run %d: machines = %q, want %q", num, got, want)
+			got := finder.machinesBeforeEdit(saltclient.TargetExpression{Type: "glob", Text: edited.Targets})
+			if !slices.Equal(got, want) {
+				t.Errorf("from %s, after run %d: machines = %q, want %q", targets, num, got, want)
+			}
 		}
 	}
 }
