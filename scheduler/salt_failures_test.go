@@ -185,6 +185,25 @@ func TestWaitForSaltIsNoOverload(t *testing.T) {
 	}
 }
 
+func TestWrapperThatConnectsDuringSaltOutageGetsItsLaunch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSplitFleet(t, append(numberedNames("c%04d", 3000), "last"))
+		defer f.depose()
+		f.areBothDown.Store(true)
+		f.lead()
+		time.Sleep(10 * time.Second)
+
+		f.standbys.mu.Lock()
+		f.standbys.connected["last"] = true
+		f.standbys.mu.Unlock()
+		time.Sleep(3 * time.Minute)
+
+		if got := drainLogLines(f.harness, "hand"); strings.Count(got, "to last") != 1 {
+			t.Errorf("the standby wrapper got %q, want one launch", got)
+		}
+	})
+}
+
 // Minion c reloads its grains just before the run, and doesn't confirm them again. Its own master works.
 func TestDeadMasterDoesNotSkipGrainCheckElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
