@@ -32,6 +32,8 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
 				// The run ignores this machine.
+			case t.State == saltpeter.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
+				// Another job's reboot began before this command could, so it says nothing about the command.
 			case t.State != saltpeter.OK && !t.State.IsSkipped() && t.LaunchedMillis != 0:
 				failed++
 			}
