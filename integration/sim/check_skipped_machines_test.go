@@ -30,6 +30,10 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			case t.State == saltpeter.NotStarted && t.LaunchedMillis == 0 && r.Cause == saltpeter.CauseRetry:
 				// A retry fails on all machines at once on which another run is active.
 				maybeFailed++
+			case t.State == saltpeter.Unreachable && t.LaunchedMillis == 0 && def.Reboot != nil &&
+				hasFailedEarlierTurn(view, r, t.Machine):
+				// An earlier rollout may have left it down.
+				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
 				// The run ignores this machine.
 			case t.State == saltpeter.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
@@ -50,6 +54,18 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 		}
 		return true
 	})
+}
+
+// hasFailedEarlierTurn reports whether an earlier run of r's job was launched on the machine without success.
+func hasFailedEarlierTurn(view *fsm.View, r *saltpeter.Run, machine string) (hasFailed bool) {
+	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
+		view.TargetsOf(other.Num, 0, func(t saltpeter.Target) bool {
+			hasFailed = other.Num < r.Num && t.Machine == machine && t.LaunchedMillis != 0 && t.State != saltpeter.OK
+			return !hasFailed
+		})
+		return !hasFailed
+	})
+	return hasFailed
 }
 
 // checkOverlapSkips checks that a run skips the machines on which another run of its job is active, and no other
