@@ -208,6 +208,18 @@ func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
 	})
 }
 
+func TestEditKeepsMachineWhoseBrokenPillarRefusedAnotherJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "web")
+		s.UpdateMinion("db2", breakPillar)
+		s.assertMachines("not I@a:b", "db1 web")
+
+		s.membersBeforeEdit = []string{"db2"}
+
+		s.assertMachines("not I@a:b", "db1 db2 web")
+	})
+}
+
 // The fake doesn't expand a nodegroup inside a compound expression, so minions can't be asked, as through salt-api.
 func TestEditToNodegroupKeepsOnlyMachinesThatMayMatch(t *testing.T) {
 	for _, version := range []int{3007, 3008} {

@@ -45,11 +45,10 @@ func (m *Masters) addMinionAnswers(
 		}
 	}
 
-	// The no of a minion without data lasts, because a change of its data would fill the cache.
+	// A newcomer's no lasts, because a change of its data would fill the cache.
 	key := time.Now().Truncate(m.refusalPeriod()).String() + e.cacheKey()
 	refused, _ := m.refusals.lookup(key)
-	refused = machinesAmong(refused, slices.Concat(newcomers, formerMembers))
-	formerMembers = machinesExcept(formerMembers, refused)
+	refused = machinesAmong(refused, newcomers)
 	var joining, refusing []string
 	var wg sync.WaitGroup
 	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), newcomerWait) })
@@ -64,7 +63,7 @@ func (m *Masters) addMinionAnswers(
 		leaving = slices.Concat(members, machinesExcept(up, staying))
 	}
 	wg.Wait()
-	m.refusals.store(key, slices.Concat(refused, refusing, machinesAmong(leaving, formerMembers)))
+	m.refusals.store(key, slices.Concat(refused, refusing))
 	set(slices.Concat(joining, staying), yes)
 	set(slices.Concat(refused, refusing, leaving), no)
 }
