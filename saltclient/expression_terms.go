@@ -15,6 +15,10 @@ func hasTermType(term, letters string) bool {
 // isDataTerm reports whether a term is about grains, pillar or addresses, or is a nodegroup, which may be.
 func isDataTerm(term string) bool { return hasTermType(term, "GPIJSN") }
 
+func (e TargetExpression) hasDataTerm() bool {
+	return slices.ContainsFunc(e.minionDataMatchTerms(), isDataTerm)
+}
+
 // replaceTerms replaces each word of a compound expression. isNegated says whether a match of it counts against a
 // machine.
 func replaceTerms(words []string, replace func(term string, isNegated bool) []string) (out []string) {

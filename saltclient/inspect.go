@@ -18,7 +18,7 @@ type MinionMatch struct {
 	// Masters lists the masters that match the machine and have accepted its key, sorted by name. It is empty if no
 	// master has accepted the key.
 	Masters []string
-	// Conflict says what to do if the masters' cache would take the machine out. Only MatchLikeRun sets it.
+	// Conflict says what to do if the masters' cache would take the machine out. MatchMinions leaves it empty.
 	Conflict string
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sets"
 )
 
@@ -56,8 +57,9 @@ type Options struct {
 	// LastRun returns the machines that were part of the last run with the given targets. The second result is ignored.
 	// If it is nil, a job has only the machines that the masters match.
 	LastRun func(TargetExpression) (members, unmatched []string)
-	// RunBeforeEdit is like LastRun, for the jobs that have not run since they got these targets. It may be nil.
-	RunBeforeEdit func(TargetExpression) (members []string)
+	// Members returns the machines of a job's own last run. If it is set, LastRun only stands in for a master that
+	// doesn't answer.
+	Members func(*saltpeter.Job) optional.Members
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool
@@ -80,7 +82,7 @@ type Masters struct {
 	history     launchRoutingHistory
 	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
 	memberGroup singleflight.Group // the same for findMachines
-	// refusals holds, for each expression, the minions without usable data that said that they don't match it.
+	// refusals holds, for each expression, the minions other than members that said that they don't match it.
 	refusals targetMatchCache
 	// expansions holds the terms of each expression with nodegroups; see MatchResult.Expanded.
 	expansions targetMatchCache
@@ -224,7 +226,7 @@ var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, 
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
-	found, err := m.findMachines(ctx, jobTargetExpression(&job))
+	found, err := m.findMachines(ctx, &job)
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTa
 		}
 		return merged, nil
 	}
-	return resolveWithSingleflight(ctx, &m.matchGroup, e, m.matchOnAllMasters)
+	return resolveWithSingleflight(ctx, &m.matchGroup, e, e.cacheKey(), m.matchOnAllMasters)
 }
 
 // matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
@@ -198,7 +198,7 @@ func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExp
 		}
 		return found, err
 	}
-	return resolveWithSingleflight(ctx, &c.matchGroup, e, resolve)
+	return resolveWithSingleflight(ctx, &c.matchGroup, e, e.cacheKey(), resolve)
 }
 
 func joinReplyErrors(failures []masterReply[MatchResult]) error {
@@ -274,13 +274,12 @@ func (m *Masters) withExpandedTargets(ctx context.Context, job *saltpeter.Job) *
 	return &expanded
 }
 
-// resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That
+// resolveWithSingleflight lets concurrent callers with the same key share one call of the resolve function. That
 // call continues even if the caller that started it is canceled.
 func resolveWithSingleflight[T any](
-	ctx context.Context, group *singleflight.Group, e TargetExpression,
+	ctx context.Context, group *singleflight.Group, e TargetExpression, key string,
 	resolve func(ctx context.Context, e TargetExpression, key string) (T, error),
 ) (T, error) {
-	key := e.cacheKey()
 	result := group.DoChan(key, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchTimeout)
 		defer cancel()

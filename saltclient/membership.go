@@ -25,10 +25,10 @@ const (
 	no
 )
 
-// machineFacts is what is known about one machine and one expression.
+// machineFacts is what is known about one machine and one job.
 type machineFacts struct {
-	isMember   bool    // it was part of the last run
-	wasMember  bool    // before an edit of the targets; missing data is then no reason to leave
+	isMember   bool    // it was part of the job's last run
+	wasMember  bool    // the same, but the targets have been edited since
 	isKeyGone  bool    // on every master
 	isListed   bool    // the expression spells out its name
 	usesPillar bool    // the expression does
@@ -48,6 +48,8 @@ const (
 // decide takes the first case that fits. A cache alone removes no member, but a minion can't overrule the masters'
 // pillar.
 func (f machineFacts) decide() decision {
+	// A cached no is the usual purpose of an edit, unless the minion disputes it.
+	isMember := f.isMember || (f.wasMember && (f.cache == unknown || f.minion == yes))
 	switch {
 	case f.isKeyGone && !f.isListed:
 		return excluded
@@ -57,11 +59,11 @@ func (f machineFacts) decide() decision {
 		return excluded
 	case f.cache == yes:
 		return included
-	case f.isMember && f.cache == no && f.usesPillar:
+	case isMember && f.cache == no && f.usesPillar:
 		return held
-	case f.isMember:
+	case isMember:
 		return included
-	case f.cache == unknown && (f.minion == yes || f.wasMember):
+	case f.cache == unknown && f.minion == yes:
 		return included
 	default:
 		return excluded
@@ -70,7 +72,9 @@ func (f machineFacts) decide() decision {
 
 // needsAnswer reports whether to ask the minion. The others that are included check the targets at their launch.
 func (f machineFacts) needsAnswer() bool {
-	return f.id == unknown && ((f.isMember && f.cache == no) || (!f.isMember && f.cache == unknown))
+	mayLeave := (f.isMember || f.wasMember) && f.cache == no
+	mayJoin := !f.isMember && f.cache == unknown
+	return f.id == unknown && (mayLeave || mayJoin)
 }
 
 // describeConflict says what a person must do about a machine that stays in its job, or returns "".
@@ -87,7 +91,7 @@ func (f machineFacts) describeConflict(machine string) string {
 		"to retire it, stop its minion and run salt-key -d %[2]s", problem, shellQuote(machine))
 }
 
-// jobMachines holds the decisions about one expression. It is shared between callers, and must not be modified.
+// jobMachines holds the decisions about one job. It is shared between callers, and must not be modified.
 type jobMachines struct {
 	all         []string // included or held, sorted
 	facts       map[string]machineFacts
@@ -95,21 +99,39 @@ type jobMachines struct {
 	keys        mergedTargetMatch  // says which masters know each machine
 }
 
-// findMachines returns the machines of a job with the targets e.
-func (m *Masters) findMachines(ctx context.Context, e TargetExpression) (jobMachines, error) {
+// Members returns the machines of the job's last run, if they can affect [Masters.Resolve].
+func (m *Masters) Members(job *saltpeter.Job) (members optional.Members) {
+	switch {
+	case m.opts.LastRun == nil || job.TargetType == "list":
+	case m.opts.Members != nil:
+		members = m.opts.Members(job)
+	default:
+		members.Current, _ = m.opts.LastRun(jobTargetExpression(job))
+	}
+	return members
+}
+
+func (m *Masters) findMachines(ctx context.Context, job *saltpeter.Job) (jobMachines, error) {
+	e := jobTargetExpression(job)
 	if m.opts.LastRun == nil || e.Type == "list" {
 		found, err := m.matchTarget(ctx, e)
 		return jobMachines{all: found.all, keys: found}, err
 	}
-	return resolveWithSingleflight(ctx, &m.memberGroup, e, m.decideMachines)
+	members := m.Members(job)
+	decide := func(ctx context.Context, e TargetExpression, _ string) (jobMachines, error) {
+		return m.decideMachines(ctx, e, members)
+	}
+	return resolveWithSingleflight(ctx, &m.memberGroup, e, fmt.Sprint(members.Key(), e.cacheKey()), decide)
 }
 
-func (m *Masters) decideMachines(ctx context.Context, e TargetExpression, _ string) (out jobMachines, err error) {
+func (m *Masters) decideMachines(
+	ctx context.Context, e TargetExpression, members optional.Members,
+) (out jobMachines, err error) {
 	found, err := m.matchTarget(ctx, e)
 	if err != nil && len(found.answers) == 0 {
 		return out, err
 	}
-	out.facts, out.keys = m.gatherFacts(ctx, e, found)
+	out.facts, out.keys = m.gatherFacts(ctx, e, members, found)
 
 	out.withoutData = make(map[string]verdict)
 	for machine, f := range out.facts {
@@ -150,19 +172,20 @@ func (m *Masters) MayHold(job *saltpeter.Job) bool {
 
 // MatchLikeRun is like [Masters.MatchMinions], but returns the machines that a run would have now.
 func (m *Masters) MatchLikeRun(ctx context.Context, e TargetExpression) ([]MinionMatch, []error, error) {
-	matches, _, masterErrs, err := m.ExplainMatch(ctx, e)
+	matches, _, masterErrs, err := m.ExplainMatch(ctx, &saltpeter.Job{TargetType: e.Type, Targets: e.Text})
 	return matches, masterErrs, err
 }
 
-// ExplainMatch is like [Masters.MatchLikeRun], but also returns the machines that are left out for lack of data.
+// ExplainMatch returns the machines that a run of the job would have now, and those that are left out for lack of data.
 func (m *Masters) ExplainMatch(
-	ctx context.Context, e TargetExpression,
+	ctx context.Context, job *saltpeter.Job,
 ) (matches []MinionMatch, unchecked []string, masterErrs []error, err error) {
+	e := jobTargetExpression(job)
 	matches, masterErrs, err = m.MatchMinions(ctx, e)
 	if err != nil || e.Type == "list" {
 		return matches, nil, masterErrs, err
 	}
-	found, err := m.findMachines(ctx, e)
+	found, err := m.findMachines(ctx, job)
 	hasID := func(match MinionMatch, id string) bool { return match.Machine == id }
 	withKey := slices.DeleteFunc(slices.Clone(matches), func(match MinionMatch) bool { return len(match.Masters) == 0 })
 	switch {

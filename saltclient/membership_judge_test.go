@@ -27,7 +27,8 @@ type judgedMachine struct {
 	isDown, hasKey  bool
 	inMaintenance   bool
 	hasBeenRefused  bool
-	calmRuns        int // since it or the masters last changed
+	wasDown         bool // during the last run
+	calmRuns        int  // since it or the masters last changed
 }
 
 func (m *judgedMachine) refresh() { m.own, m.cached = m.role, [2]string{m.role, m.role} }
@@ -152,9 +153,9 @@ func (s *judgedSite) disturb() (doLookupsFail bool) {
 			lookups := []string{"resolve", "standings"}
 			failing.InjectFault(salttest.Fault{Ops: lookups[:1], Calls: 1 + s.rng.IntN(2)}) // these succeed
 			failing.InjectFault(salttest.Fault{Ops: lookups[s.rng.IntN(2):], Err: saltclient.ErrUnreachable})
-		case choice == 14 && s.membersBeforeEdit == nil: // the targets are reworded, maybe to those of another job
+		case choice == 14 && s.membersBeforeEdit == nil: // the targets are reworded
 			s.membersBeforeEdit = s.members
-			s.members = s.members[:s.rng.IntN(len(s.members)+1)]
+			s.members = nil
 		}
 	}
 	return doLookupsFail
@@ -204,8 +205,12 @@ func (s *judgedSite) run() (machines []string, ran map[string]int, err error) {
 }
 
 func (s *judgedSite) runAndJudge(doLookupsFail bool) {
+	s.otherJobsMembers = nil
 	for _, m := range s.machines {
 		s.applyToFleet(m)
+		if m.hasKey { // another job with the same targets has every machine
+			s.otherJobsMembers = append(s.otherJobsMembers, m.name)
+		}
 		s.history = append(s.history, fmt.Sprintf("%+v", *m))
 	}
 	machines, ran, err := s.run()
@@ -219,6 +224,7 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 			s.judge(m, slices.Contains(machines, m.name), ran[m.name] > 0)
 		}
 		m.calmRuns++
+		m.wasDown = m.isDown
 	}
 	if err == nil {
 		s.members, s.membersBeforeEdit = machines, nil
@@ -227,9 +233,10 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 }
 
 func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
-	// After an edit, a cache that denies the role looks like the edit's purpose.
+	// After an edit, a cache that denies the role looks like the edit's purpose, unless the minion can object.
+	canObject := m.own == "db" && !m.isDown && !m.wasDown
 	wasMemberBeforeEdit := slices.Contains(s.membersBeforeEdit, m.name)
-	wasMember := slices.Contains(s.members, m.name) || (wasMemberBeforeEdit && !m.isCachedAs("web"))
+	wasMember := slices.Contains(s.members, m.name) || (wasMemberBeforeEdit && (canObject || !m.isCachedAs("web")))
 	canRun := m.hasKey && !m.isDown && !m.inMaintenance
 	isByID := m.name == alwaysWanted
 	hasLookups, isCalm := m.calmRuns >= 0, m.calmRuns >= 1

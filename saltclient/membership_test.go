@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -27,6 +28,7 @@ type site struct {
 	masters           []saltclient.Master
 	members           []string // of the last run
 	membersBeforeEdit []string
+	otherJobsMembers  []string
 	lastID            atomic.Int64
 }
 
@@ -50,12 +52,14 @@ func (s *site) replaceLeader() {
 		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	s.Masters = saltclient.NewMasters(saltclient.Options{
-		Masters:       func() []saltclient.Master { return s.masters },
-		LastRun:       func(saltclient.TargetExpression) (_, _ []string) { return s.members, nil },
-		RunBeforeEdit: func(saltclient.TargetExpression) []string { return s.membersBeforeEdit },
-		Publication:   builder.Publication,
-		QuestionID:    s.nextID,
-		Logger:        slog.New(slog.DiscardHandler),
+		Masters: func() []saltclient.Master { return s.masters },
+		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
+		Members: func(*saltpeter.Job) optional.Members {
+			return optional.Members{Current: s.members, Former: s.membersBeforeEdit, FormerJob: compoundJob("G@id:*")}
+		},
+		Publication: builder.Publication,
+		QuestionID:  s.nextID,
+		Logger:      slog.New(slog.DiscardHandler),
 	})
 }
 
@@ -183,8 +187,7 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 
 		s.assertMachines("I@a:b", "db1")
 		s.assertMachines("I@a:b and not G@role:db", "")
-		e := saltclient.TargetExpression{Type: "pillar", Text: []string{"a:b"}}
-		_, unchecked, _, err := s.ExplainMatch(t.Context(), e)
+		_, unchecked, _, err := s.ExplainMatch(t.Context(), compoundJob("I@a:b"))
 
 		if want := []string{"db2", "off"}; err != nil || !slices.Equal(unchecked, want) {
 			t.Errorf("unchecked = %q (%v), want %q", unchecked, err, want)
@@ -202,9 +205,61 @@ func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
 
 		s.assertMachines("G@role:db", "db1 db2")
 		s.assertMachines("G@role:db and not db2", "db1")
+	})
+}
 
-		s.members = []string{"db1"} // of another job with the same targets
+func TestEditKeepsMachineThatDisputesTheCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.membersBeforeEdit = []string{"db1", "db2", "web"}
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} })
 		s.assertMachines("G@role:db", "db1 db2")
+
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.CachedOn = nil })
+		questions := s.lastID.Load()
+		s.assertMachines("G@role:db", "db1 db2")
+
+		if s.lastID.Load() != questions {
+			t.Error("web was asked again, although it has said no")
+		}
+	})
+}
+
+// Only the master that is down knows db3 and web3.
+func TestEditKeepsMachinesOfMasterThatIsDown(t *testing.T) {
+	tests := []struct{ kind, targets, want string }{
+		{"glob", "db*", "db1 db2 db3"},
+		{"pcre", `db\d`, "db1 db2 db3"},
+		{"compound", "db* and G@role:db", "db1 db2 db3 web3"}, // web3 checks the targets before it runs anything
+	}
+	for _, test := range tests {
+		t.Run(test.kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t)
+				s.membersBeforeEdit = []string{"db1", "db2", "db3", "web", "web3"}
+				s.masters[1] = deadMaster{s.masters[1]}
+				job := saltpeter.Job{TargetType: test.kind, Targets: []string{test.targets}}
+
+				found, err := s.Resolve(t.Context(), job, nil, false)
+
+				hasName := func(m saltpeter.ResolvedMachine, name string) bool { return m.Machine == name }
+				if err != nil || !slices.EqualFunc(found, strings.Fields(test.want), hasName) {
+					t.Errorf("machines = %v (%v), want %s", found, err, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestOtherJobStandsInOnlyForMasterThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.otherJobsMembers = []string{"db1", "db2", "db3", "off"}
+		s.UpdateMinion("off", func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true })
+
+		s.masters[1] = deadMaster{s.masters[1]}
+
+		s.assertMachines("G@role:db", "db1 db2 db3")
 	})
 }
 

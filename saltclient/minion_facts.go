@@ -6,6 +6,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/match"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // hasDataTerms matches the minions on which a master has data. Some versions of Salt match a minion without data with
@@ -21,13 +24,13 @@ func (e TargetExpression) withUsableData() TargetExpression {
 	return TargetExpression{Type: "compound", Text: []string{text}}
 }
 
-// gatherFacts returns what is known about the members of e and the machines that might join, given its
-// matches. byID holds the machines whose IDs allow a match. A lookup that fails leaves its facts unknown.
+// gatherFacts returns what is known about a job's members and the machines that might join, given the matches
+// of e. byID holds the machines whose IDs allow a match. A lookup that fails leaves its facts unknown.
 func (m *Masters) gatherFacts(
-	ctx context.Context, e TargetExpression, found mergedTargetMatch,
+	ctx context.Context, e TargetExpression, last optional.Members, found mergedTargetMatch,
 ) (facts map[string]machineFacts, byID mergedTargetMatch) {
 	expanded := m.expand(e)
-	usesData := slices.ContainsFunc(expanded.minionDataMatchTerms(), isDataTerm)
+	usesData := expanded.hasDataTerm()
 	usesPillar := expanded.needsCachedPillar()
 	facts = make(map[string]machineFacts, len(found.all))
 	update := func(machines []string, change func(*machineFacts)) {
@@ -48,11 +51,16 @@ func (m *Masters) gatherFacts(
 			facts[machine] = machineFacts{cache: v, usesPillar: usesPillar}
 		}
 	}
-	members, _ := m.opts.LastRun(e)
-	update(members, func(f *machineFacts) { f.isMember = true })
-	if usesData && m.opts.RunBeforeEdit != nil {
-		update(machinesAmong(m.opts.RunBeforeEdit(e), byID.all), func(f *machineFacts) { f.wasMember = true })
+	members := last.Current
+	if !found.isComplete() {
+		// The last run of any job with these targets shows the machines that only the missing master knows.
+		shared, _ := m.opts.LastRun(e)
+		members = slices.Concat(members, machinesExcept(shared, slices.Concat(members, byID.all)))
 	}
+	update(members, func(f *machineFacts) { f.isMember = true })
+	former := m.findFormerMembers(ctx, e, last, byID)
+	update(former, func(f *machineFacts) { f.wasMember = true })
+	members = slices.Concat(members, former)
 	update(settled.all, func(f *machineFacts) { f.id = yes })
 
 	// Only the members that have disappeared need their keys looked up.
@@ -66,7 +74,7 @@ func (m *Masters) gatherFacts(
 		}
 	}
 
-	m.addMinionAnswers(ctx, expanded, facts, found.all)
+	m.addMinionAnswers(ctx, expanded, facts, found.all, optional.Members{Current: last.Former}.Key())
 	// If a minion's own master lacks its data, another master's no may be from long ago.
 	disputed := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return facts[id].minion != yes })
 	for c, answer := range usable.answers {
@@ -76,6 +84,31 @@ func (m *Masters) gatherFacts(
 		update(machinesExcept(own, withData), func(f *machineFacts) { f.cache = unknown })
 	}
 	return facts, byID
+}
+
+// findFormerMembers returns the members from before an edit whose IDs may match the new targets e.
+func (m *Masters) findFormerMembers(
+	ctx context.Context, e TargetExpression, last optional.Members, byID mergedTargetMatch,
+) []string {
+	if len(last.Former) == 0 {
+		return nil
+	}
+	if !e.dependsOnMinionData() {
+		// The launch won't check such targets, so a machine that no master matches must be checked here.
+		former, _ := match.Machines(last.Former, e.Type, e.Text)
+		return former
+	}
+
+	former := last.Former
+	if !jobTargetExpression(m.withExpandedTargets(ctx, last.FormerJob)).hasDataTerm() {
+		// Targets about IDs match dead keys too, which must not join a job about data.
+		former = machinesExcept(former, machinesAmong(last.Unreached, byID.all))
+	}
+	keys, _ := m.matchTarget(ctx, allMinions)
+	for c := range byID.answers {
+		former = machinesExcept(former, machinesExcept(keys.byConn[c], byID.all))
+	}
+	return former
 }
 
 // matchWithoutData returns the minions that e matches with some data, those that it matches with any data, and those

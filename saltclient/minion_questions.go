@@ -2,11 +2,14 @@ package saltclient
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 const (
@@ -21,19 +24,22 @@ const (
 	matchFunction = "match.compound"
 )
 
-// addMinionAnswers asks the minions whose answers can change the decision. matched holds the masters' matches.
+// addMinionAnswers asks the minions whose answers can change the decision. matched holds the masters' matches, and
+// formerKey identifies the members from before an edit.
 func (m *Masters) addMinionAnswers(
 	ctx context.Context, e TargetExpression, facts map[string]machineFacts, matched []string,
+	formerKey optional.MembersKey,
 ) {
+	canAsk := m.canAsk(e)
 	var members, formerMembers, newcomers []string
 	for machine, f := range facts {
 		switch {
 		case !f.needsAnswer():
 		case f.isMember:
 			members = append(members, machine)
-		case f.wasMember:
+		case f.wasMember && f.cache == unknown:
 			formerMembers = append(formerMembers, machine)
-		default:
+		case f.cache == unknown || canAsk: // with a cached no, a former member has to say yes like a newcomer
 			newcomers = append(newcomers, machine)
 		}
 	}
@@ -46,15 +52,17 @@ func (m *Masters) addMinionAnswers(
 	}
 
 	// A newcomer's no lasts, because a change of its data would fill the cache.
-	key := time.Now().Truncate(m.refusalPeriod()).String() + e.cacheKey()
-	refused, _ := m.refusals.lookup(key)
-	refused = machinesAmong(refused, newcomers)
+	key := fmt.Sprint(time.Now().Truncate(m.refusalPeriod()), formerKey, e.cacheKey())
+	known, _ := m.refusals.lookup(key)
+	isOutdated := func(id string) bool { return facts[id].cache != unknown && !facts[id].needsAnswer() }
+	known = slices.DeleteFunc(slices.Clone(known), isOutdated)
+	refused := machinesAmong(known, newcomers)
 	var joining, refusing []string
 	var wg sync.WaitGroup
 	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), newcomerWait) })
 
 	var staying, leaving []string
-	if m.canAsk(e) {
+	if canAsk {
 		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), slices.Concat(members, formerMembers), answerWait)
 	} else {
 		// No minion can say no. The cache is final, and so is the silence of a minion that is up and gets the ping.
@@ -63,7 +71,7 @@ func (m *Masters) addMinionAnswers(
 		leaving = slices.Concat(members, machinesExcept(up, staying))
 	}
 	wg.Wait()
-	m.refusals.store(key, slices.Concat(refused, refusing))
+	m.refusals.store(key, slices.Concat(known, refusing))
 	set(slices.Concat(joining, staying), yes)
 	set(slices.Concat(refused, refusing, leaving), no)
 }

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
-	holds map[string]string // by machine; set before use
+	holds   map[string]string   // by machine; set before use
+	members map[string][]string // by job; set before use. They match in addition to machines
 
 	isDemoted atomic.Bool // machine b has lost its matching grains
 
@@ -129,6 +131,10 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 	}
 }
 
+func (f *fakeLauncher) Members(job *saltpeter.Job) optional.Members {
+	return optional.Members{Current: f.members[job.Name]}
+}
+
 func (f *fakeLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) (matched []saltpeter.ResolvedMachine, err error) {
@@ -138,7 +144,7 @@ func (f *fakeLauncher) Resolve(
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, name := range f.machines {
+	for _, name := range slices.Concat(f.machines, f.members[job.Name]) {
 		if len(subset) == 0 || slices.Contains(subset, name) {
 			matched = append(matched, saltpeter.ResolvedMachine{
 				Machine: name, Up: needUp && !f.down[name], Hold: f.holds[name],

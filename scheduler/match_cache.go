@@ -2,11 +2,13 @@ package scheduler
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
@@ -23,15 +25,22 @@ const (
 	maxFallbackAge = time.Hour
 )
 
+// cachedMatch is the result of one successful query.
+type cachedMatch struct {
+	machines   []saltpeter.ResolvedMachine
+	settings   *saltpeter.Settings // nil if there was no query
+	resolvedAt time.Time           // start of the query
+}
+
 // targetMatchCacheEntry caches the machines that one target expression matches.
 type targetMatchCacheEntry struct {
-	machines     []saltpeter.ResolvedMachine
-	settings     *saltpeter.Settings // settings used by the last successful query; nil if there was none
-	resolvedAt   time.Time           // start of the last successful query; zero if there was none
-	lastQueryAt  time.Time           // start of the most recent query
-	querying     bool                // whether a query is in progress
-	failed       bool                // whether the last query failed with a temporary error
-	failingSince time.Time           // when queries began to fail; zero unless failed is true
+	// lists holds a match for each set of members, because a machine that can't be checked stays only in its own jobs.
+	lists map[optional.MembersKey]cachedMatch
+
+	lastQueryAt  time.Time // start of the most recent query
+	querying     bool      // whether a query is in progress
+	failed       bool      // whether the last query failed with a temporary error
+	failingSince time.Time // when queries began to fail; zero unless failed is true
 
 	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
 	// question to each machine. They are used only for expressions that depend on that data.
@@ -48,12 +57,32 @@ type targetMatchCacheEntry struct {
 	confirmFailed bool
 }
 
-// isValidForSettings reports whether the entry holds a list of machines that is valid under the given settings. A
-// change to the launcher's settings invalidates the list.
-func (e *targetMatchCacheEntry) isValidForSettings(settings *saltpeter.Settings) bool {
-	return e.settings != nil && e.settings.Launcher == settings.Launcher &&
-		slices.Equal(e.settings.LocalMinions, settings.LocalMinions) &&
-		slices.Equal(e.settings.SaltAPI, settings.SaltAPI)
+// isValidForSettings reports whether the list of machines is valid under the given settings. A change to the launcher's
+// settings invalidates the list.
+func (m cachedMatch) isValidForSettings(settings *saltpeter.Settings) bool {
+	return m.settings != nil && m.settings.Launcher == settings.Launcher &&
+		slices.Equal(m.settings.LocalMinions, settings.LocalMinions) &&
+		slices.Equal(m.settings.SaltAPI, settings.SaltAPI)
+}
+
+// storeList caches a match for the jobs with the given members, and for their later runs, whose members it provides.
+func (e *targetMatchCacheEntry) storeList(members optional.MembersKey, list cachedMatch) {
+	maps.DeleteFunc(e.lists, func(_ optional.MembersKey, old cachedMatch) bool {
+		return time.Since(old.resolvedAt) > maxCachedMatchAge
+	})
+	var next optional.Members
+	for _, m := range list.machines {
+		next.Current = append(next.Current, m.Machine)
+	}
+	e.lists[members] = list
+	e.lists[next.Key()] = list
+}
+
+func (p *targetPrefetcher) membersKey(settings *saltpeter.Settings, job *saltpeter.Job) (key optional.MembersKey) {
+	if reader, ok := p.leader.launcherFor(settings).(optional.MemberReader); ok {
+		key = reader.Members(job).Key()
+	}
+	return key
 }
 
 // isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
@@ -68,6 +97,7 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 	if p.matches[key] == nil {
 		p.matches[key] = &targetMatchCacheEntry{
+			lists:     map[optional.MembersKey]cachedMatch{},
 			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, unrenewed: map[string]bool{},
 		}
 	}
@@ -83,15 +113,17 @@ func (p *targetPrefetcher) resolveTargets(
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
 	untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
+	members := p.membersKey(settings, job)
 
 	// Answer from the cache if it is fresh enough, or if another query is already refreshing it.
 	p.mu.Lock()
 	entry := p.entryLocked(key)
 	now := time.Now()
-	hasValidList := entry.isValidForSettings(settings)
-	if entry.querying || (hasValidList && now.Sub(entry.resolvedAt)+untilDue <= matchRefreshAge) {
+	list := entry.lists[members]
+	hasValidList := list.isValidForSettings(settings)
+	if entry.querying || (hasValidList && now.Sub(list.resolvedAt)+untilDue <= matchRefreshAge) {
 		defer p.mu.Unlock()
-		return entry.machines, hasValidList
+		return list.machines, hasValidList
 	}
 	entry.querying = true
 	entry.lastQueryAt = now
@@ -116,9 +148,7 @@ func (p *targetPrefetcher) resolveTargets(
 		p.leader.log.Debug("failed to prefetch targets", "job", job.Name, "err", err)
 		return nil, false
 	}
-	entry.machines = matched
-	entry.settings = settings
-	entry.resolvedAt = now
+	entry.storeList(members, cachedMatch{matched, settings, now})
 	return matched, true
 }
 
@@ -127,14 +157,16 @@ func (p *targetPrefetcher) resolveTargets(
 func (p *targetPrefetcher) cachedTargets(
 	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
+	members := p.membersKey(settings, job)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil {
 		return nil, false, false
 	}
-	if entry.isValidForSettings(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
-		return entry.machines, true, false
+	list := entry.lists[members]
+	if list.isValidForSettings(settings) && time.Since(list.resolvedAt) < maxCachedMatchAge {
+		return list.machines, true, false
 	}
 
 	if !entry.isLauncherUnresponsive() {

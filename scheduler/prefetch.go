@@ -109,6 +109,7 @@ type targetPrefetchTask struct {
 	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
 	// for jobs that can't use standby wrappers.
 	jobs map[string]*saltpeter.Job
+	all  []*saltpeter.Job
 }
 
 // groupByTargetExpression groups the jobs that are due soon into one task per target expression. It omits jobs that
@@ -145,6 +146,7 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 			task = &targetPrefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
 			tasks[key] = task
 		}
+		task.all = append(task.all, job)
 		if dueAt.Before(task.due) {
 			task.due = dueAt
 		}
@@ -201,6 +203,14 @@ func (p *targetPrefetcher) runTask(
 			}
 			mustConfirmAgain = mustConfirmAgain || (needsConfirmation && slices.ContainsFunc(matched, lacksWrapper))
 			p.startStandbyWrappers(ctx, job, wrapperPath, matched)
+		}
+	}
+
+	// A job whose last run had other machines needs its own list.
+	deadline := time.Now().Add(prefetchLeadTime)
+	for _, job := range task.all {
+		if ok && job != anyJob && time.Now().Before(deadline) {
+			_, ok = p.resolveTargets(ctx, key, job, task.due)
 		}
 	}
 	return mustConfirmAgain

@@ -162,6 +162,29 @@ func TestLaunchIsDispatchedToStandbyWrappers(t *testing.T) {
 	}
 }
 
+func TestJobsWithTheSameTargetsPrefetchTheirOwnMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true, "c": true})
+		defer h.depose()
+		other := *h.model.jobs["j"].job
+		other.Name = "k"
+		h.model.putJob(&other, time.Now().Unix())
+		h.launcher.members = map[string][]string{"k": {"c"}}
+		h.lead()
+
+		time.Sleep(55 * time.Second)
+		h.launcher.mu.Lock()
+		h.launcher.resolveFault = "hang"
+		h.launcher.mu.Unlock()
+		time.Sleep(6 * time.Second)
+
+		got := drainLogLines(h, "hand") + "\n"
+		if !strings.Contains(got, "to a b\n") || !strings.Contains(got, "to a b c\n") {
+			t.Errorf("got\n%swant one launch with c, and one without", got)
+		}
+	})
+}
+
 // A job is due ten seconds after the election, and the leader learns of a's waiting wrapper only after a second.
 func TestNewLeaderPostponesWrappersUntilNodesHaveReportedTheirs(t *testing.T) {
 	tests := []struct {

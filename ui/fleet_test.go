@@ -193,6 +193,10 @@ func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched,
 	return api.Matched{}, nil
 }
 
+func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+	return f.Match(ctx, job.TargetType, job.Targets, ping)
+}
+
 func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)

@@ -72,6 +72,10 @@ func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched,
 	return api.Matched{}, nil
 }
 
+func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+	return f.Match(ctx, job.TargetType, job.Targets, ping)
+}
+
 // TestAccessMatrix checks the status for every combination of listener, credential and route.
 func TestAccessMatrix(t *testing.T) {
 	routes := []struct {

@@ -56,6 +56,10 @@ func (fakeBackends) Masters(context.Context) []api.SaltMaster { return []api.Sal
 func (fakeBackends) Match(context.Context, string, []string, bool) (api.Matched, error) {
 	return api.Matched{Targets: []string{}, Machines: []api.MatchedMachine{{Machine: "db07", Known: true}}}, nil
 }
+
+func (f fakeBackends) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+	return f.Match(ctx, job.TargetType, job.Targets, ping)
+}
 func (fakeBackends) Diagnose(context.Context, []string) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Check: "x", Machine: "db07"}}}, nil
 }

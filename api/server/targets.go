@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 )
@@ -19,6 +20,8 @@ type Machines interface {
 	// Match returns the machines that a target expression currently matches. kind is the type of expression, such as
 	// "glob" or "list". If ping is set, Match also pings the machines.
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
+	// MatchJob is like Match, but returns the machines that a run of the job would have.
+	MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error)
 	// Diagnose checks whether this node can reach machines. It runs the general checks as well as checks of the named
 	// machines.
 	Diagnose(ctx context.Context, machines []string) (api.Health, error)
@@ -40,7 +43,7 @@ func (c *apiCall) listJobTargets(ping bool) error {
 		if err != nil {
 			return nil, err
 		}
-		matched, err := c.srv.cfg.Machines.Match(c.ctx(), job.Job.TargetType, job.Job.Targets, ping)
+		matched, err := c.srv.cfg.Machines.MatchJob(c.ctx(), job.Job, ping)
 		return c.summarizerFor(view).Targets(job.Job, matched), err
 	})
 }

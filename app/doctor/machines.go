@@ -97,14 +97,17 @@ func (d *Doctor) findTargetConflicts(ctx context.Context, machines []string) []a
 	unreported := sets.Of(machines)
 	isChecked := map[string]bool{}
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		e := saltclient.TargetExpression{Type: status.Job.TargetType, Text: status.Job.Targets}
-		if key := fmt.Sprint(e); d.Salt.Client.Judged(status.Job) && !isChecked[key] {
+		job := status.Job
+		if !d.Salt.Client.Judged(job) {
+			return true
+		}
+		if key := fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key()); !isChecked[key] {
 			isChecked[key] = true
-			matches, _, _ := d.Salt.Client.MatchLikeRun(ctx, e) // other checks report a master's errors
+			matches, _, _, _ := d.Salt.Client.ExplainMatch(ctx, job) // other checks report a master's errors
 			for _, m := range matches {
 				if m.Conflict != "" && unreported[m.Machine] {
 					delete(unreported, m.Machine)
-					f.AddMachine(api.LevelWarn, "targets", m.Machine, noHint, "job %s: %s", status.Job.Name, m.Conflict)
+					f.AddMachine(api.LevelWarn, "targets", m.Machine, noHint, "job %s: %s", job.Name, m.Conflict)
 				}
 			}
 		}

@@ -70,17 +70,17 @@ func New(opts Options) *Connections {
 	}
 	lastRuns := &lastRunFinder{state: opts.State}
 	c.Client = saltclient.NewMasters(saltclient.Options{
-		Masters:       c.listMasters,
-		Publication:   c.buildLaunchPublication,
-		Waiting:       c.buildStandbyPublication,
-		Together:      mayCombineLaunches,
-		QuestionID:    c.NewQueryID,
-		PingTimeout:   func() time.Duration { return c.settings().PingTimeout },
-		LastRun:       lastRuns.machines,
-		RunBeforeEdit: lastRuns.machinesBeforeEdit,
-		Leads:         func() bool { return c.opts.Term() != 0 },
-		Logger:        opts.Log.With("component", "saltclient"),
-		Registerer:    opts.Metrics,
+		Masters:     c.listMasters,
+		Publication: c.buildLaunchPublication,
+		Waiting:     c.buildStandbyPublication,
+		Together:    mayCombineLaunches,
+		QuestionID:  c.NewQueryID,
+		PingTimeout: func() time.Duration { return c.settings().PingTimeout },
+		LastRun:     lastRuns.machines,
+		Members:     lastRuns.members,
+		Leads:       func() bool { return c.opts.Term() != 0 },
+		Logger:      opts.Log.With("component", "saltclient"),
+		Registerer:  opts.Metrics,
 	})
 	return c
 }

@@ -7,13 +7,14 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
 // maxSearchedRuns is how many of a job's newest runs are searched for one on all its machines.
 const maxSearchedRuns = 200
 
-// lastRunFinder finds the machines that the jobs with the same targets had last.
+// lastRunFinder finds the machines that jobs had last.
 type lastRunFinder struct {
 	state *fsm.Store
 
@@ -41,81 +42,86 @@ func (f *lastRunFinder) jobsWithTargets(view *fsm.View, key string) []string {
 	return f.jobsByTargets[key]
 }
 
-// machines implements [saltclient.Options.LastRun]. It reads the newest run on all machines, and the later runs whose
-// failures are still open.
+// machines implements [saltclient.Options.LastRun].
 func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []string) {
 	view := f.state.View()
 	key := targetsKey(e.Type, e.Text)
-	definitionIfSameTargets := func(run *saltpeter.Run) *saltpeter.Job {
-		if job, ok := view.Definition(run.Digest); ok && targetsKey(job.TargetType, job.Targets) == key {
-			return job
-		}
-		return nil
-	}
-
 	var newest uint64
-	var runs []uint64
 	for _, name := range f.jobsWithTargets(view, key) {
-		searched := 0
-		view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
-			job := definitionIfSameTargets(run)
-			if job != nil && job.NumberOfTargets == 0 && len(run.Machines) == 0 && run.Counts.Total() > 0 {
-				newest = max(newest, run.Num)
-			}
-			searched++
-			return run.Num > newest && searched < maxSearchedRuns && job != nil && job.NumberOfTargets == 0
-		})
-		for _, failure := range view.OpenFailures(name) {
-			runs = append(runs, failure.Run)
+		if run, job := findLastFullRun(view, name); hasTargets(job, key) {
+			newest = max(newest, run)
 		}
 	}
-	runs = append(runs, newest)
-	slices.Sort(runs)
-
-	for _, num := range slices.Compact(runs) {
-		if run, ok := view.Run(num); !ok || num < newest || definitionIfSameTargets(run) == nil {
-			continue
-		}
-		members = appendMembers(members, view, num)
-	}
-	slices.Sort(members)
-	return slices.Compact(members), nil
+	members, _ = readMembers(view, newest)
+	return members, nil
 }
 
-// machinesBeforeEdit implements [saltclient.Options.RunBeforeEdit].
-func (f *lastRunFinder) machinesBeforeEdit(e saltclient.TargetExpression) (members []string) {
+// members implements [saltclient.Options.Members]. It reads the job's newest run on all machines, and the later runs
+// whose failures are still open.
+func (f *lastRunFinder) members(job *saltpeter.Job) (m optional.Members) {
 	view := f.state.View()
-	key := targetsKey(e.Type, e.Text)
-	for _, name := range f.jobsWithTargets(view, key) {
-		searched := 0
-		view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
-			if searched++; len(run.Machines) > 0 || run.Counts.Total() == 0 {
-				return searched < maxSearchedRuns
-			}
-			job, ok := view.Definition(run.Digest)
-			if !ok {
-				return false
-			}
-			switch targetsKey(job.TargetType, job.Targets) {
-			case key:
-			case targetsKey("glob", []string{"*"}): // has every dead key, and the run has reported those
-				members = appendMembers(members, view, run.Num, saltpeter.Unreachable, saltpeter.NotStarted)
-			default:
-				members = appendMembers(members, view, run.Num)
-			}
-			return false
-		})
+	key := targetsKey(job.TargetType, job.Targets)
+	last, lastJob := findLastFullRun(view, job.Name)
+	if hasTargets(lastJob, key) {
+		m.Current, _ = readMembers(view, last)
+	} else {
+		m.FormerJob = lastJob
+		m.Former, m.Unreached = readMembers(view, last)
 	}
-	return members
+
+	later := make(map[uint64]bool)
+	for _, failure := range view.OpenFailures(job.Name) {
+		if failure.Run > last {
+			later[failure.Run] = true
+		}
+	}
+	for num := range later {
+		if run, ok := view.Run(num); ok {
+			if runJob, _ := view.Definition(run.Digest); hasTargets(runJob, key) {
+				machines, _ := readMembers(view, num)
+				m.Current = append(m.Current, machines...)
+			}
+		}
+	}
+	if len(later) > 0 {
+		slices.Sort(m.Current)
+		m.Current = slices.Compact(m.Current)
+	}
+	return m
 }
 
-func appendMembers(members []string, view *fsm.View, run uint64, except ...saltpeter.TargetState) []string {
+func hasTargets(job *saltpeter.Job, key string) bool {
+	return job != nil && targetsKey(job.TargetType, job.Targets) == key
+}
+
+// findLastFullRun returns a job's newest run on all its machines, and that run's definition. It returns zero values if
+// there is none, as for a job that picks its machines.
+func findLastFullRun(view *fsm.View, name string) (num uint64, definition *saltpeter.Job) {
+	searched := 0
+	view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
+		searched++
+		if len(run.Machines) > 0 || run.Counts.Total() == 0 {
+			return searched < maxSearchedRuns
+		}
+		if job, ok := view.Definition(run.Digest); ok && job.NumberOfTargets == 0 {
+			num, definition = run.Num, job
+		}
+		return false
+	})
+	return num, definition
+}
+
+// readMembers returns the machines that a run's targets matched. See [optional.Members] for unreached.
+func readMembers(view *fsm.View, run uint64) (members, unreached []string) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if t.State != saltpeter.Unmatched && t.EndReason != saltpeter.ReasonNotMatched &&
-			!slices.Contains(except, t.State) {
-			members = append(members, t.Machine)
+		if t.State == saltpeter.Unmatched || t.EndReason == saltpeter.ReasonNotMatched {
+			return true
+		}
+		members = append(members, t.Machine)
+		if t.StartedMillis == 0 && t.State != saltpeter.InMaintenance {
+			unreached = append(unreached, t.Machine)
 		}
 		return true
 	})
-	return members
+	return members, unreached
 }

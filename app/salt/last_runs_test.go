@@ -2,7 +2,6 @@ package salt
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/syscollective/saltpeter"
@@ -23,37 +22,36 @@ func TestLastRunHasOnlyMachinesThatTheTargetsMatched(t *testing.T) {
 	}
 	failOn("b", "gone")
 	failOn("a", "m1")
-	failOn("b", "m2", "m2", "typo")
+	failOn("a", "m2", "m2", "typo")
 	failOn("other", "db1")
 
 	finder := lastRunFinder{state: store.Store}
-	members, _ := finder.machines(saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
+	shared, _ := finder.machines(saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
+	a, b := apptest.NewJob("a"), apptest.NewJob("b")
 
-	if want := []string{"m1", "m2"}; !slices.Equal(members, want) {
-		t.Errorf("members = %q, want %q", members, want)
+	got := fmt.Sprint(shared, finder.members(a).Current, finder.members(b).Current)
+	if want := "[m1] [m1 m2] [gone]"; got != want {
+		t.Errorf("the machines of any job, of a and of b = %s, want %s", got, want)
 	}
 }
 
 func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
-	tests := map[string][]string{"?*": {"dead", "up"}, "*": {"up"}} // by the targets before the edit
-	for targets, wantAfterEdit := range tests {
-		store := apptest.NewStore(t, nil)
-		original, edited := apptest.NewJob("j"), apptest.NewJob("j")
-		original.AllowOverlap, edited.AllowOverlap = true, true
-		original.Targets, edited.Targets = []string{targets}, []string{"m*"}
-		store.Activate(original)
-		finder := lastRunFinder{state: store.Store}
+	store := apptest.NewStore(t, nil)
+	edited := apptest.NewJob("j")
+	edited.Targets = []string{"m*"}
+	store.Activate(apptest.NewJob("j"))
+	finder := lastRunFinder{state: store.Store}
 
-		for i, want := range [][]string{wantAfterEdit, nil} {
-			request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
-			num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-			store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"dead", "up"}, Down: []int{0}})
-			store.Activate(edited)
+	for i, want := range []string{"[] [m1] [m1]", "[m1] [] []"} {
+		request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
+		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, Down: []int{0}})
+		store.Activate(edited)
 
-			got := finder.machinesBeforeEdit(saltclient.TargetExpression{Type: "glob", Text: edited.Targets})
-			if !slices.Equal(got, want) {
-				t.Errorf("from %s, after run %d: machines = %q, want %q", targets, num, got, want)
-			}
+		members := finder.members(edited)
+
+		if got := fmt.Sprint(members.Current, members.Former, members.Unreached); got != want {
+			t.Errorf("after run %d: current, former and unreached = %s, want %s", num, got, want)
 		}
 	}
 }

@@ -87,6 +87,7 @@ type saltLauncher struct{ *saltclient.Masters }
 var (
 	_ optional.MachineHolder      = saltLauncher{}
 	_ optional.MachineLocator     = saltLauncher{}
+	_ optional.MemberReader       = saltLauncher{}
 	_ optional.StreamingJudge     = saltLauncher{}
 	_ scheduler.DirectLauncher    = saltLauncher{}
 	_ scheduler.BatchLauncher     = saltLauncher{}

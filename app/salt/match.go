@@ -22,6 +22,11 @@ const pingTimeout = 10 * time.Second
 func (c *Connections) Match(
 	ctx context.Context, targetType string, targets []string, shouldPing bool,
 ) (api.Matched, error) {
+	return c.MatchJob(ctx, &saltpeter.Job{TargetType: targetType, Targets: targets}, shouldPing)
+}
+
+// MatchJob is like Match, but returns the machines that a run of the job would have.
+func (c *Connections) MatchJob(ctx context.Context, job *saltpeter.Job, shouldPing bool) (api.Matched, error) {
 	settings := c.settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {
@@ -29,8 +34,8 @@ func (c *Connections) Match(
 	}
 
 	result := api.Matched{
-		TargetType: targetType,
-		Targets:    targets,
+		TargetType: job.TargetType,
+		Targets:    job.Targets,
 		Launcher:   settings.Launcher,
 		Pinged:     shouldPing,
 		Machines:   []api.MatchedMachine{},
@@ -39,7 +44,7 @@ func (c *Connections) Match(
 	if settings.Launcher == saltpeter.LauncherLocal {
 		err = addSimulatedMachineMatches(ctx, launcher, &result)
 	} else {
-		err = c.addSaltMatches(ctx, &result)
+		err = c.addSaltMatches(ctx, job, &result)
 	}
 	if err != nil {
 		return api.Matched{}, err
@@ -101,12 +106,9 @@ func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher
 	return nil
 }
 
-// addSaltMatches asks the Salt masters which machines match result.Targets, and appends those machines to
-// result.Machines.
-func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, unchecked, masterErrs, err := c.Client.ExplainMatch(ctx, saltclient.TargetExpression{
-		Type: result.TargetType, Text: result.Targets,
-	})
+// addSaltMatches asks Salt which machines the job has, and appends them to result.Machines.
+func (c *Connections) addSaltMatches(ctx context.Context, job *saltpeter.Job, result *api.Matched) error {
+	matches, unchecked, masterErrs, err := c.Client.ExplainMatch(ctx, job)
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s",

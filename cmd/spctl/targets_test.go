@@ -58,6 +58,10 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	return out, nil
 }
 
+func (f fakeSalt) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+	return f.Match(ctx, job.TargetType, job.Targets, ping)
+}
+
 func (fakeSalt) Diagnose(_ context.Context, machines []string) (api.Health, error) {
 	if len(machines) == 0 {
 		return api.Health{
@@ -184,6 +188,10 @@ func (f fixedSizeFleet) Match(context.Context, string, []string, bool) (api.Matc
 		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeConfig, "no such nodegroup")
 	}
 	return api.Matched{Machines: make([]api.MatchedMachine, f.size)}, nil
+}
+
+func (f fixedSizeFleet) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
 // spctl start asks for confirmation only on a terminal, and only if it can determine that the run has many machines.
