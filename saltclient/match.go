@@ -39,6 +39,14 @@ func (m mergedTargetMatch) isComplete() bool {
 	return len(m.answers) > 0 && len(m.answers) == len(m.byConn)
 }
 
+// currentMinions returns the matches of the masters that have answered this time. It may have duplicates.
+func (m mergedTargetMatch) currentMinions() (minions []string) {
+	for _, answer := range m.answers {
+		minions = append(minions, answer.Minions...)
+	}
+	return minions
+}
+
 // minionsOnWorkingMasters returns the set of minions that matched on at least one working Salt master.
 func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))

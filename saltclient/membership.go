@@ -35,6 +35,9 @@ type machineFacts struct {
 	id         verdict // if the ID alone settles the match
 	cache      verdict // of the masters that have usable data
 	minion     verdict
+
+	// mayBeRetired is set if the targets before an edit were a pattern of IDs, and their last run didn't reach it.
+	mayBeRetired bool
 }
 
 type decision uint8
@@ -48,8 +51,9 @@ const (
 // decide takes the first case that fits. A cache alone removes no member, but a minion can't overrule the masters'
 // pillar.
 func (f machineFacts) decide() decision {
-	// A cached no is the usual purpose of an edit, unless the minion disputes it.
-	isMember := f.isMember || (f.wasMember && (f.cache == unknown || f.minion == yes))
+	// An edit usually removes machines on purpose, so a cached no is trusted unless the minion disagrees.
+	staysAfterEdit := f.minion == yes || (f.cache == unknown && !f.mayBeRetired)
+	isMember := f.isMember || (f.wasMember && staysAfterEdit)
 	switch {
 	case f.isKeyGone && !f.isListed:
 		return excluded

@@ -29,6 +29,8 @@ type site struct {
 	members           []string // of the last run
 	membersBeforeEdit []string
 	otherJobsMembers  []string
+	unreached         []string // before the edit
+	targetsBeforeEdit string
 	lastID            atomic.Int64
 }
 
@@ -55,7 +57,10 @@ func (s *site) replaceLeader() {
 		Masters: func() []saltclient.Master { return s.masters },
 		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
 		Members: func(*saltpeter.Job) optional.Members {
-			return optional.Members{Current: s.members, Former: s.membersBeforeEdit, FormerJob: compoundJob("G@id:*")}
+			return optional.Members{
+				Current: s.members, Former: s.membersBeforeEdit, Unreached: s.unreached,
+				FormerJob: compoundJob(s.targetsBeforeEdit),
+			}
 		},
 		Publication: builder.Publication,
 		QuestionID:  s.nextID,
@@ -208,6 +213,25 @@ func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
 	})
 }
 
+// The last run has reached neither db1, whose pillar is broken, nor db2, which is off and has no cached data.
+func TestEditDropsUnreachedMachineOnlyIfItMayBeRetired(t *testing.T) {
+	tests := []struct{ before, want string }{{"db*", "db1"}, {"L@db1,db2", "db1 db2"}, {"G@role:db", "db1 db2"}}
+	for _, test := range tests {
+		t.Run(test.before, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t)
+				s.targetsBeforeEdit = test.before
+				s.membersBeforeEdit = []string{"db1", "db2"}
+				s.unreached = s.membersBeforeEdit
+				s.UpdateMinion("db1", breakPillar)
+				s.UpdateMinion("db2", func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true })
+
+				s.assertMachines("I@a:b", test.want)
+			})
+		})
+	}
+}
+
 func TestEditKeepsMachineThatDisputesTheCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
@@ -256,6 +280,8 @@ func TestOtherJobStandsInOnlyForMasterThatIsDown(t *testing.T) {
 		s := newSite(t)
 		s.otherJobsMembers = []string{"db1", "db2", "db3", "off"}
 		s.UpdateMinion("off", func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true })
+		s.masters[1] = salttest.NewFleet("db3").NewMaster("two")
+		s.assertMachines("G@role:db", "db1 db2")
 
 		s.masters[1] = deadMaster{s.masters[1]}
 

@@ -52,14 +52,15 @@ func (m *Masters) gatherFacts(
 		}
 	}
 	members := last.Current
-	if !found.isComplete() {
+	if !found.isComplete() && len(byID.answers) > 0 {
 		// The last run of any job with these targets shows the machines that only the missing master knows.
 		shared, _ := m.opts.LastRun(e)
-		members = slices.Concat(members, machinesExcept(shared, slices.Concat(members, byID.all)))
+		members = slices.Concat(members, machinesExcept(shared, slices.Concat(members, byID.currentMinions())))
 	}
 	update(members, func(f *machineFacts) { f.isMember = true })
-	former := m.findFormerMembers(ctx, e, last, byID)
+	former, maybeRetired := m.findFormerMembers(ctx, e, last, byID)
 	update(former, func(f *machineFacts) { f.wasMember = true })
+	update(maybeRetired, func(f *machineFacts) { f.mayBeRetired = true })
 	members = slices.Concat(members, former)
 	update(settled.all, func(f *machineFacts) { f.id = yes })
 
@@ -86,29 +87,29 @@ func (m *Masters) gatherFacts(
 	return facts, byID
 }
 
-// findFormerMembers returns the members from before an edit whose IDs may match the new targets e.
+// findFormerMembers returns the members from before an edit whose IDs may match the new targets e, and those of
+// them that may have been members only because nobody has deleted their keys.
 func (m *Masters) findFormerMembers(
 	ctx context.Context, e TargetExpression, last optional.Members, byID mergedTargetMatch,
-) []string {
+) (former, maybeRetired []string) {
 	if len(last.Former) == 0 {
-		return nil
+		return nil, nil
 	}
 	if !e.dependsOnMinionData() {
 		// The launch won't check such targets, so a machine that no master matches must be checked here.
-		former, _ := match.Machines(last.Former, e.Type, e.Text)
-		return former
+		former, _ = match.Machines(last.Former, e.Type, e.Text)
+		return former, nil
 	}
 
-	former := last.Former
-	if !jobTargetExpression(m.withExpandedTargets(ctx, last.FormerJob)).hasDataTerm() {
-		// Targets about IDs match dead keys too, which must not join a job about data.
-		former = machinesExcept(former, machinesAmong(last.Unreached, byID.all))
+	if old := jobTargetExpression(m.withExpandedTargets(ctx, last.FormerJob)); !old.hasDataTerm() {
+		maybeRetired = machinesExcept(machinesAmong(last.Unreached, byID.currentMinions()), old.listedNames())
 	}
+	former = last.Former
 	keys, _ := m.matchTarget(ctx, allMinions)
 	for c := range byID.answers {
 		former = machinesExcept(former, machinesExcept(keys.byConn[c], byID.all))
 	}
-	return former
+	return former, maybeRetired
 }
 
 // matchWithoutData returns the minions that e matches with some data, those that it matches with any data, and those

@@ -31,6 +31,7 @@ func (m *Masters) addMinionAnswers(
 	formerKey optional.MembersKey,
 ) {
 	canAsk := m.canAsk(e)
+	pingWait := newcomerWait
 	var members, formerMembers, newcomers []string
 	for machine, f := range facts {
 		switch {
@@ -39,8 +40,11 @@ func (m *Masters) addMinionAnswers(
 			members = append(members, machine)
 		case f.wasMember && f.cache == unknown:
 			formerMembers = append(formerMembers, machine)
-		case f.cache == unknown || canAsk: // with a cached no, a former member has to say yes like a newcomer
+		case f.cache == unknown:
 			newcomers = append(newcomers, machine)
+		case canAsk: // with a cached no, a former member has to say yes like a newcomer
+			newcomers = append(newcomers, machine)
+			pingWait = answerWait
 		}
 	}
 	set := func(machines []string, v verdict) {
@@ -59,7 +63,7 @@ func (m *Masters) addMinionAnswers(
 	refused := machinesAmong(known, newcomers)
 	var joining, refusing []string
 	var wg sync.WaitGroup
-	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), newcomerWait) })
+	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), pingWait) })
 
 	var staying, leaving []string
 	if canAsk {

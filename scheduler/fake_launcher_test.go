@@ -17,7 +17,7 @@ import (
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
 	holds   map[string]string   // by machine; set before use
-	members map[string][]string // by job; set before use. They match in addition to machines
+	members map[string][]string // by job, guarded by mu; they match in addition to machines
 
 	isDemoted atomic.Bool // machine b has lost its matching grains
 
@@ -132,6 +132,8 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 }
 
 func (f *fakeLauncher) Members(job *saltpeter.Job) optional.Members {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	return optional.Members{Current: f.members[job.Name]}
 }
 

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -34,11 +33,13 @@ type cachedMatch struct {
 
 // targetMatchCacheEntry caches the machines that one target expression matches.
 type targetMatchCacheEntry struct {
-	// lists holds a match for each set of members, because a machine that can't be checked stays only in its own jobs.
-	lists map[optional.MembersKey]cachedMatch
+	// byMembers holds a match for each set of members, because a machine that can't be checked stays only in its own
+	// jobs. byJob holds the match that was prefetched for each job, whose members may have changed since.
+	byMembers map[optional.MembersKey]cachedMatch
+	byJob     map[string]cachedMatch
 
-	lastQueryAt  time.Time // start of the most recent query
-	querying     bool      // whether a query is in progress
+	lastQueryAt  time.Time // when a query last ended, or began while none was in progress
+	queries      int       // in progress
 	failed       bool      // whether the last query failed with a temporary error
 	failingSince time.Time // when queries began to fail; zero unless failed is true
 
@@ -65,17 +66,13 @@ func (m cachedMatch) isValidForSettings(settings *saltpeter.Settings) bool {
 		slices.Equal(m.settings.SaltAPI, settings.SaltAPI)
 }
 
-// storeList caches a match for the jobs with the given members, and for their later runs, whose members it provides.
-func (e *targetMatchCacheEntry) storeList(members optional.MembersKey, list cachedMatch) {
-	maps.DeleteFunc(e.lists, func(_ optional.MembersKey, old cachedMatch) bool {
-		return time.Since(old.resolvedAt) > maxCachedMatchAge
-	})
-	var next optional.Members
-	for _, m := range list.machines {
-		next.Current = append(next.Current, m.Machine)
+func (m cachedMatch) isExpired() bool { return time.Since(m.resolvedAt) >= maxCachedMatchAge }
+
+func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cachedMatch) {
+	e.byMembers[task.members] = list
+	for _, name := range task.jobNames {
+		e.byJob[name] = list
 	}
-	e.lists[members] = list
-	e.lists[next.Key()] = list
 }
 
 func (p *targetPrefetcher) membersKey(settings *saltpeter.Settings, job *saltpeter.Job) (key optional.MembersKey) {
@@ -87,7 +84,7 @@ func (p *targetPrefetcher) membersKey(settings *saltpeter.Settings, job *saltpet
 
 // isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
 func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
-	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
+	return e.failed || (e.queries > 0 && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
 func targetExpressionCacheKey(job *saltpeter.Job) string {
@@ -97,7 +94,7 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 	if p.matches[key] == nil {
 		p.matches[key] = &targetMatchCacheEntry{
-			lists:     map[optional.MembersKey]cachedMatch{},
+			byMembers: map[optional.MembersKey]cachedMatch{}, byJob: map[string]cachedMatch{},
 			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, unrenewed: map[string]bool{},
 		}
 	}
@@ -105,28 +102,27 @@ func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 }
 
 // resolveTargets returns the machines that match the job's target expression. It uses the cached list if that list will
-// still be fresh at the time dueAt. Otherwise it asks the launcher. ok is false if the machines can't be determined.
-//
-// key is the job's targetExpressionCacheKey.
+// still be fresh when the task is due. Otherwise it asks the launcher. ok is false if that fails.
 func (p *targetPrefetcher) resolveTargets(
-	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
+	ctx context.Context, task *targetPrefetchTask, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
-	untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
-	members := p.membersKey(settings, job)
+	untilDue := max(0, task.due.Sub(p.leader.options.Wall()))
 
-	// Answer from the cache if it is fresh enough, or if another query is already refreshing it.
+	// Answer from the cache if it is fresh enough.
 	p.mu.Lock()
-	entry := p.entryLocked(key)
+	entry := p.entryLocked(task.expression)
 	now := time.Now()
-	list := entry.lists[members]
-	hasValidList := list.isValidForSettings(settings)
-	if entry.querying || (hasValidList && now.Sub(list.resolvedAt)+untilDue <= matchRefreshAge) {
+	list := entry.byMembers[task.members]
+	if list.isValidForSettings(settings) && now.Sub(list.resolvedAt)+untilDue <= matchRefreshAge {
 		defer p.mu.Unlock()
-		return list.machines, hasValidList
+		entry.storeMatch(task, list)
+		return list.machines, true
 	}
-	entry.querying = true
-	entry.lastQueryAt = now
+	if entry.queries == 0 {
+		entry.lastQueryAt = now
+	}
+	entry.queries++
 	p.mu.Unlock()
 
 	// Query the launcher without holding the lock.
@@ -136,7 +132,8 @@ func (p *targetPrefetcher) resolveTargets(
 	// Store the result.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry.querying = false
+	entry.queries--
+	entry.lastQueryAt = time.Now()
 	entry.failed = err != nil && !isPermanentError(err)
 	switch {
 	case !entry.failed:
@@ -148,7 +145,7 @@ func (p *targetPrefetcher) resolveTargets(
 		p.leader.log.Debug("failed to prefetch targets", "job", job.Name, "err", err)
 		return nil, false
 	}
-	entry.storeList(members, cachedMatch{matched, settings, now})
+	entry.storeMatch(task, cachedMatch{matched, settings, now})
 	return matched, true
 }
 
@@ -157,15 +154,20 @@ func (p *targetPrefetcher) resolveTargets(
 func (p *targetPrefetcher) cachedTargets(
 	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
-	members := p.membersKey(settings, job)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil {
 		return nil, false, false
 	}
-	list := entry.lists[members]
-	if list.isValidForSettings(settings) && time.Since(list.resolvedAt) < maxCachedMatchAge {
+	list := entry.byJob[job.Name]
+	if list.isExpired() {
+		p.mu.Unlock() // reading a large run takes a while
+		members := p.membersKey(settings, job)
+		p.mu.Lock()
+		list = entry.byMembers[members]
+	}
+	if list.isValidForSettings(settings) && !list.isExpired() {
 		return list.machines, true, false
 	}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -22,7 +23,7 @@ const (
 	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
-	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
+	// maxConcurrentPrefetches is the number of tasks that run at the same time.
 	maxConcurrentPrefetches = 8
 	// maxStandbysForSubsetJob limits the wrappers that are started in advance for a job that sets number_of_targets.
 	// Such a job runs on only a few of the machines that it matches. If it matches more machines than this, no wrappers
@@ -78,11 +79,11 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
-	// inFlight holds the expressions that are being prefetched. It keeps queries from piling up while Salt hangs.
+	// inFlight holds the tasks that are being prefetched. It keeps queries from piling up while Salt hangs.
 	var inFlight sync.Map
 	p.upcoming.consume(ctx, func(due []*upcomingTick) {
 		p.pruneUnusedCacheEntries()
-		for key, task := range p.groupByTargetExpression(due) {
+		for key, task := range p.groupIntoTasks(due) {
 			if _, running := inFlight.LoadOrStore(key, true); running {
 				continue
 			}
@@ -90,35 +91,41 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 				defer inFlight.Delete(key)
 				// If no job has run yet, hardly any wrapper can be waiting.
 				if p.hadRuns && p.leader.clock.now() < standbyReportTime {
-					p.runTask(ctx, key, task, withoutStandbyStarts)
+					p.runTask(ctx, task, withoutStandbyStarts)
 					sleep.For(ctx, standbyReportTime-p.leader.clock.now())
 				}
-				mustConfirmAgain := p.runTask(ctx, key, task, withStandbyStarts)
+				mustConfirmAgain := p.runTask(ctx, task, withStandbyStarts)
 				if mustConfirmAgain && sleep.For(ctx, standbyConnectTime) {
-					p.runTask(ctx, key, task, withStandbyStarts)
+					p.runTask(ctx, task, withStandbyStarts)
 				}
 			})
 		}
 	})
 }
 
-// targetPrefetchTask is a group of upcoming jobs that the leader prepares together. All jobs in the group have the same
-// target expression.
+// prefetchKey is equal for the jobs that match the same machines.
+type prefetchKey struct {
+	expression string // see targetExpressionCacheKey
+	members    optional.MembersKey
+}
+
+// targetPrefetchTask is a group of upcoming jobs that the leader prepares together.
 type targetPrefetchTask struct {
-	due time.Time // when the first of the jobs is due
+	prefetchKey
+	jobNames []string
+	due      time.Time // when the first of the jobs is due
 	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
 	// for jobs that can't use standby wrappers.
 	jobs map[string]*saltpeter.Job
-	all  []*saltpeter.Job
 }
 
-// groupByTargetExpression groups the jobs that are due soon into one task per target expression. It omits jobs that
+// groupIntoTasks groups the jobs that are due soon into one task per prefetchKey. It omits jobs that
 // would not benefit from prefetching.
-func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[string]*targetPrefetchTask {
+func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*targetPrefetchTask {
 	view := p.leader.state.View()
 	settings := view.Settings()
 	launcher := p.leader.launcherFor(settings)
-	tasks := make(map[string]*targetPrefetchTask)
+	tasks := make(map[prefetchKey]*targetPrefetchTask)
 	for _, upcoming := range due {
 		job, ok := view.Definition(upcoming.digest)
 		dueAt := time.Unix(upcoming.tick, 0)
@@ -140,13 +147,13 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 			continue
 		}
 
-		key := targetExpressionCacheKey(job)
+		key := prefetchKey{targetExpressionCacheKey(job), p.membersKey(settings, job)}
 		task := tasks[key]
 		if task == nil {
-			task = &targetPrefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
+			task = &targetPrefetchTask{prefetchKey: key, due: dueAt, jobs: make(map[string]*saltpeter.Job)}
 			tasks[key] = task
 		}
-		task.all = append(task.all, job)
+		task.jobNames = append(task.jobNames, job.Name)
 		if dueAt.Before(task.due) {
 			task.due = dueAt
 		}
@@ -161,12 +168,11 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 
 const withStandbyStarts, withoutStandbyStarts = true, false
 
-// runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance. The
-// key argument identifies the target expression that the jobs share.
+// runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance.
 //
 // It returns true if the machines must confirm their match again, because some of their wrappers have yet to connect.
 func (p *targetPrefetcher) runTask(
-	ctx context.Context, key string, task *targetPrefetchTask, startsStandbys bool,
+	ctx context.Context, task *targetPrefetchTask, startsStandbys bool,
 ) (mustConfirmAgain bool) {
 	select {
 	case p.semaphore <- struct{}{}:
@@ -183,7 +189,7 @@ func (p *targetPrefetcher) runTask(
 			anyJob = job
 		}
 	}
-	matched, ok := p.resolveTargets(ctx, key, anyJob, task.due)
+	matched, ok := p.resolveTargets(ctx, task, anyJob)
 	if !ok {
 		return false
 	}
@@ -192,7 +198,7 @@ func (p *targetPrefetcher) runTask(
 	prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
 	needsConfirmation := currentPath != "" && prestarter.Judged(anyJob)
 	if needsConfirmation {
-		matched = p.confirmMatchOnMinions(ctx, prestarter, key, anyJob, matched)
+		matched = p.confirmMatchOnMinions(ctx, prestarter, task.expression, anyJob, matched)
 	}
 
 	for wrapperPath, job := range task.jobs {
@@ -205,18 +211,11 @@ func (p *targetPrefetcher) runTask(
 			p.startStandbyWrappers(ctx, job, wrapperPath, matched)
 		}
 	}
-
-	// A job whose last run had other machines needs its own list.
-	deadline := time.Now().Add(prefetchLeadTime)
-	for _, job := range task.all {
-		if ok && job != anyJob && time.Now().Before(deadline) {
-			_, ok = p.resolveTargets(ctx, key, job, task.due)
-		}
-	}
 	return mustConfirmAgain
 }
 
-// pruneUnusedCacheEntries removes the entries that have been unused for maxFallbackAge, at most once a minute.
+// pruneUnusedCacheEntries removes expired matches, and the entries that have been unused for maxFallbackAge. It does so
+// at most once a minute.
 func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -225,8 +224,12 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	}
 	p.lastPruned = time.Now()
 	maps.DeleteFunc(p.matches, func(_ string, entry *targetMatchCacheEntry) bool {
-		return !entry.querying && min(time.Since(entry.lastQueryAt), time.Since(entry.requestedAt)) > maxFallbackAge
+		return entry.queries == 0 && min(time.Since(entry.lastQueryAt), time.Since(entry.requestedAt)) > maxFallbackAge
 	})
+	for _, entry := range p.matches {
+		maps.DeleteFunc(entry.byMembers, func(_ optional.MembersKey, m cachedMatch) bool { return m.isExpired() })
+		maps.DeleteFunc(entry.byJob, func(_ string, m cachedMatch) bool { return m.isExpired() })
+	}
 	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })
 	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {
 		return time.Since(backoff.notBefore) > maxFallbackAge

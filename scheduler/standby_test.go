@@ -175,6 +175,7 @@ func TestJobsWithTheSameTargetsPrefetchTheirOwnMembers(t *testing.T) {
 		time.Sleep(55 * time.Second)
 		h.launcher.mu.Lock()
 		h.launcher.resolveFault = "hang"
+		h.launcher.members["j"] = []string{"a"} // a change since the prefetch must not make the run wait
 		h.launcher.mu.Unlock()
 		time.Sleep(6 * time.Second)
 

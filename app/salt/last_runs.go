@@ -118,7 +118,9 @@ func readMembers(view *fsm.View, run uint64) (members, unreached []string) {
 			return true
 		}
 		members = append(members, t.Machine)
-		if t.StartedMillis == 0 && t.State != saltpeter.InMaintenance {
+		// A silent machine overlaps while an earlier run still waits for it.
+		wasTried := t.Launch != 0 || t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
+		if wasTried && t.StartedMillis == 0 {
 			unreached = append(unreached, t.Machine)
 		}
 		return true

@@ -13,11 +13,10 @@ type MemberReader interface {
 
 // Members holds the machines of a job's last run, in any order.
 type Members struct {
-	Current []string
-	// Former holds them instead if the targets have been edited since. FormerJob is then the definition of that run,
-	// and Unreached holds the machines on which it was due, but started nothing.
-	Former, Unreached []string
-	FormerJob         *saltpeter.Job
+	Current   []string       // if the run had today's targets
+	Former    []string       // if the targets have been edited since
+	Unreached []string       // the former members on which the run tried to start the command, but didn't
+	FormerJob *saltpeter.Job // the definition before the edit
 }
 
 // MembersKey identifies [Members] within this process. Jobs with equal targets and keys can share a match.
