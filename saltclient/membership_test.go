@@ -278,11 +278,16 @@ func TestEditKeepsMachinesOfMasterThatIsDown(t *testing.T) {
 func TestOtherJobStandsInOnlyForMasterThatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		s.otherJobsMembers = []string{"db1", "db2", "db3", "off"}
-		s.UpdateMinion("off", func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true })
-		s.masters[1] = salttest.NewFleet("db3").NewMaster("two")
-		s.assertMachines("G@role:db", "db1 db2")
+		s.otherJobsMembers = []string{"db1", "db2", "db3", "off", "off-elsewhere"}
+		switchOff := func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true }
+		s.UpdateMinion("off", switchOff)
+		elsewhere := salttest.NewFleet()
+		elsewhere.UpdateMinion("off-elsewhere", switchOff)
+		elsewhere.UpdateMinion("db3", func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
+		s.masters[1] = elsewhere.NewMaster("two")
+		s.assertMachines("G@role:db", "db1 db2 db3")
 
+		elsewhere.UpdateMinion("db3", func(m *salttest.Minion) { m.Down = true })
 		s.masters[1] = deadMaster{s.masters[1]}
 
 		s.assertMachines("G@role:db", "db1 db2 db3")

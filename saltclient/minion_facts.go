@@ -54,8 +54,11 @@ func (m *Masters) gatherFacts(
 	members := last.Current
 	if !found.isComplete() && len(byID.answers) > 0 {
 		// The last run of any job with these targets shows the machines that only the missing master knows.
+		// Those on which it had no data may be in that job only because of an edit.
 		shared, _ := m.opts.LastRun(e)
-		members = slices.Concat(members, machinesExcept(shared, slices.Concat(members, byID.currentMinions())))
+		withoutData := machinesExcept(byID.all, usable.all)
+		known := slices.Concat(members, byID.currentMinions(), withoutData)
+		members = slices.Concat(members, machinesExcept(shared, known))
 	}
 	update(members, func(f *machineFacts) { f.isMember = true })
 	former, maybeRetired := m.findFormerMembers(ctx, e, last, byID)

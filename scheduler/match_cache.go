@@ -35,7 +35,7 @@ type cachedMatch struct {
 type targetMatchCacheEntry struct {
 	// byMembers holds a match for each set of members, because a machine that can't be checked stays only in its own
 	// jobs. byJob holds the match that was prefetched for each job, whose members may have changed since.
-	byMembers map[optional.MembersKey]cachedMatch
+	byMembers map[prefetchKey]cachedMatch
 	byJob     map[string]cachedMatch
 
 	lastQueryAt  time.Time // when a query last ended, or began while none was in progress
@@ -43,6 +43,8 @@ type targetMatchCacheEntry struct {
 	failed       bool      // whether the last query failed with a temporary error
 	failingSince time.Time // when queries began to fail; zero unless failed is true
 
+	// confirming lets the tasks of the expression take turns, so that one question serves all of them.
+	confirming chan struct{}
 	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
 	// question to each machine. They are used only for expressions that depend on that data.
 	confirmed, asked map[string]matchQuestion
@@ -69,15 +71,16 @@ func (m cachedMatch) isValidForSettings(settings *saltpeter.Settings) bool {
 func (m cachedMatch) isExpired() bool { return time.Since(m.resolvedAt) >= maxCachedMatchAge }
 
 func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cachedMatch) {
-	e.byMembers[task.members] = list
+	e.byMembers[task.prefetchKey] = list
 	for _, name := range task.jobNames {
 		e.byJob[name] = list
 	}
 }
 
-func (p *targetPrefetcher) membersKey(settings *saltpeter.Settings, job *saltpeter.Job) (key optional.MembersKey) {
+func (p *targetPrefetcher) keyOf(settings *saltpeter.Settings, job *saltpeter.Job) prefetchKey {
+	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
 	if reader, ok := p.leader.launcherFor(settings).(optional.MemberReader); ok {
-		key = reader.Members(job).Key()
+		key.members = reader.Members(job).Key()
 	}
 	return key
 }
@@ -94,7 +97,8 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 	if p.matches[key] == nil {
 		p.matches[key] = &targetMatchCacheEntry{
-			byMembers: map[optional.MembersKey]cachedMatch{}, byJob: map[string]cachedMatch{},
+			confirming: make(chan struct{}, 1),
+			byMembers:  map[prefetchKey]cachedMatch{}, byJob: map[string]cachedMatch{},
 			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, unrenewed: map[string]bool{},
 		}
 	}
@@ -113,7 +117,7 @@ func (p *targetPrefetcher) resolveTargets(
 	p.mu.Lock()
 	entry := p.entryLocked(task.expression)
 	now := time.Now()
-	list := entry.byMembers[task.members]
+	list := entry.byMembers[task.prefetchKey]
 	if list.isValidForSettings(settings) && now.Sub(list.resolvedAt)+untilDue <= matchRefreshAge {
 		defer p.mu.Unlock()
 		entry.storeMatch(task, list)
@@ -163,9 +167,9 @@ func (p *targetPrefetcher) cachedTargets(
 	list := entry.byJob[job.Name]
 	if list.isExpired() {
 		p.mu.Unlock() // reading a large run takes a while
-		members := p.membersKey(settings, job)
+		key := p.keyOf(settings, job)
 		p.mu.Lock()
-		list = entry.byMembers[members]
+		list = entry.byMembers[key]
 	}
 	if list.isValidForSettings(settings) && !list.isExpired() {
 		return list.machines, true, false

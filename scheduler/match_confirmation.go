@@ -61,11 +61,12 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) []saltpeter.ResolvedMachine {
 	p.mu.Lock()
+	entry := p.entryLocked(key)
+	p.mu.Unlock()
+	entry.confirming <- struct{}{}
+	defer func() { <-entry.confirming }()
+	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry := p.matches[key]
-	if entry == nil {
-		return nil
-	}
 
 	start := time.Now()
 	asksAll := start.Sub(entry.confirmedAt) > grainsConfirmationInterval
@@ -87,6 +88,9 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 			asked = append(asked, m.Machine)
 		}
 	}
+	if asksAll { // including the machines that only other jobs have
+		asked = append(asked, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
+	}
 	if len(asked) == 0 {
 		entry.confirmFailed = false
 	} else {
@@ -97,7 +101,6 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 			entry.confirmedAt = start
 			clear(entry.unrenewed)
 			maps.DeleteFunc(entry.asked, func(_ string, q matchQuestion) bool { return q.at.Before(start) })
-			asked = slices.Collect(maps.Keys(entry.confirmed))
 		}
 		if err == nil {
 			entry.dropConfirmationsBefore(start, asked)

@@ -105,8 +105,9 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 
 // prefetchKey is equal for the jobs that match the same machines.
 type prefetchKey struct {
-	expression string // see targetExpressionCacheKey
-	members    optional.MembersKey
+	expression    string // see targetExpressionCacheKey
+	members       optional.MembersKey
+	picksMachines bool // such a match lacks the held machines
 }
 
 // targetPrefetchTask is a group of upcoming jobs that the leader prepares together.
@@ -147,7 +148,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 			continue
 		}
 
-		key := prefetchKey{targetExpressionCacheKey(job), p.membersKey(settings, job)}
+		key := p.keyOf(settings, job)
 		task := tasks[key]
 		if task == nil {
 			task = &targetPrefetchTask{prefetchKey: key, due: dueAt, jobs: make(map[string]*saltpeter.Job)}
@@ -157,9 +158,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 		if dueAt.Before(task.due) {
 			task.due = dueAt
 		}
-		// Prefer a job that runs on all its machines, because it needs the most standby wrappers.
-		previous := task.jobs[wrapperPath]
-		if previous == nil || previous.NumberOfTargets > 0 {
+		if task.jobs[wrapperPath] == nil {
 			task.jobs[wrapperPath] = job
 		}
 	}
@@ -227,7 +226,7 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 		return entry.queries == 0 && min(time.Since(entry.lastQueryAt), time.Since(entry.requestedAt)) > maxFallbackAge
 	})
 	for _, entry := range p.matches {
-		maps.DeleteFunc(entry.byMembers, func(_ optional.MembersKey, m cachedMatch) bool { return m.isExpired() })
+		maps.DeleteFunc(entry.byMembers, func(_ prefetchKey, m cachedMatch) bool { return m.isExpired() })
 		maps.DeleteFunc(entry.byJob, func(_ string, m cachedMatch) bool { return m.isExpired() })
 	}
 	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })

@@ -186,6 +186,26 @@ func TestJobsWithTheSameTargetsPrefetchTheirOwnMembers(t *testing.T) {
 	})
 }
 
+func TestJobsWithDifferentMembersShareOneConfirmation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		defer h.depose()
+		h.targetByGrain()
+		other := *h.model.jobs["j"].job
+		other.Name = "k"
+		h.model.putJob(&other, time.Now().Unix())
+		h.launcher.members = map[string][]string{"k": {"c"}}
+		h.launcher.isDemoted.Store(true) // so the question takes a while
+
+		h.lead()
+		time.Sleep(70 * time.Second)
+
+		if got := drainLogLines(h, "judge"); strings.Count(got, "judge") != 1 {
+			t.Errorf("got\n%s\nwant one question", got)
+		}
+	})
+}
+
 // A job is due ten seconds after the election, and the leader learns of a's waiting wrapper only after a second.
 func TestNewLeaderPostponesWrappersUntilNodesHaveReportedTheirs(t *testing.T) {
 	tests := []struct {

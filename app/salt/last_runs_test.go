@@ -55,3 +55,20 @@ func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
 		}
 	}
 }
+
+func BenchmarkMembersKey(b *testing.B) {
+	store := apptest.NewStore(b, nil)
+	job := apptest.NewJob("j")
+	store.Activate(job)
+	machines := make([]string, 10_000)
+	for i := range machines {
+		machines[i] = fmt.Sprint("m", i)
+	}
+	num := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines})
+	finder := lastRunFinder{state: store.Store}
+
+	for b.Loop() {
+		finder.members(job).Key()
+	}
+}
