@@ -43,6 +43,8 @@ type MatchedMachine struct {
 	Maintenance string `json:"maintenance,omitempty"`
 	// Conflict says what to do if the machine stays in the job although the masters' cache doesn't match it.
 	Conflict string `json:"conflict,omitempty"`
+	// LacksData reports that the machine is kept from the last run, because no master has usable data on it.
+	LacksData bool `json:"lacks_data,omitempty"`
 }
 
 // JobTargets lists the machines that a job would run on if it started now.

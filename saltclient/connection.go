@@ -25,7 +25,9 @@ type masterConnection struct {
 	keys           keyCache      // used only if the master is a bulkKeyReader
 
 	lastMatches targetMatchCache
-	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
+	// expansions holds the last MatchResult.Expanded of each expression with nodegroups, or nil if it was rejected.
+	expansions targetMatchCache
+	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
 
 	batcher launchBatcher
 

@@ -33,6 +33,9 @@ func (m *Masters) Execute(
 	// sendWithFailover tries the masters in turn. It splits a master's machines into groups, and calls send for each
 	// group. The machines that send returns as unreached go on to the next master.
 	p := wrapperlessPublication(launch, m.withExpandedTargets(ctx, job), deadline)
+	if hasNodegroup(jobTargetExpression(job).minionDataMatchTerms()) {
+		p.unexpanded = new(wrapperlessPublication(launch, job, deadline))
+	}
 	splitIntoLists := func(machines []string) (out []recipientGroup) {
 		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
 			out = append(out, recipientGroup{machines: list})
@@ -79,6 +82,9 @@ func (m *Masters) runCommandWithoutWrapper(
 		return withoutKey, nil
 	}
 
+	if c.mustExpandItself(ctx, &p) {
+		p = *p.unexpanded
+	}
 	p.Target = p.Target.saltTargetForMinions(withKey) // narrow the job's target to these machines
 	_, err = c.publish(ctx, &p)
 	switch {

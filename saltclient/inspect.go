@@ -20,6 +20,8 @@ type MinionMatch struct {
 	Masters []string
 	// Conflict says what to do if the masters' cache would take the machine out. MatchMinions leaves it empty.
 	Conflict string
+	// LacksData reports that it stays in its job without usable data on any master. MatchMinions leaves it false.
+	LacksData bool
 }
 
 // MatchMinions returns the machines that an expression matches, sorted by name, each with the masters that know it. It

@@ -152,6 +152,14 @@ func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
 	}
 }
 
+func (h *launchRoutingHistory) forgetMissedPingBefore(machine string, cutoff time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.missedPing[machine].Before(cutoff) {
+		delete(h.missedPing, machine)
+	}
+}
+
 // missedPingSince reports whether the machine missed a ping after the cutoff time, and has not answered one since.
 func (h *launchRoutingHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()

@@ -115,6 +115,8 @@ type Publication struct {
 	Deadline time.Time
 
 	payload *launchPayload // set for launches that can be bundled with others
+	// unexpanded is the same publication with its nodegroups left to the master, if the job has any.
+	unexpanded *Publication
 }
 
 // Return is a minion's result of a Salt job. Its field names are part of the protocol between nodes.

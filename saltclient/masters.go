@@ -136,6 +136,7 @@ func (m *Masters) checkHealth(ctx context.Context) {
 		c.recordHealthCheck(health, err)
 		if m.opts.Leads != nil && !m.opts.Leads() {
 			c.lastMatches.clear() // they would be outdated when this node leads again
+			c.expansions.clear()
 			m.expansions.clear()
 		}
 

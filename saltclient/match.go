@@ -112,9 +112,9 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	}
 	if hasNodegroup(e.minionDataMatchTerms()) && len(merged.answers) > 0 {
 		terms := merged.commonExpansion()
-		isMissing := func(r masterReply[MatchResult]) bool { return !rejectsExpression(r) }
-		if last, _ := m.expansions.lookup(key); slices.ContainsFunc(failures, isMissing) && !slices.Equal(terms, last) {
-			terms = nil // the missing master may define the groups differently
+		disagrees := func(r masterReply[MatchResult]) bool { return r.conn.expandsDifferently(key, terms) }
+		if slices.ContainsFunc(failures, disagrees) {
+			terms = nil
 		}
 		m.expansions.store(key, terms)
 	}
@@ -201,6 +201,13 @@ func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExp
 		}
 		// An expression that a master rejects matches no minion on that master.
 		if err == nil || errors.Is(err, ErrExpression) {
+			if hasNodegroup(e.minionDataMatchTerms()) {
+				var terms []string
+				if err == nil {
+					terms = append([]string{}, found.Expanded...)
+				}
+				c.expansions.store(key, terms)
+			}
 			// Store a non-nil slice even for an empty match, because nil means that the master never answered.
 			c.lastMatches.store(key, append([]string{}, found.Minions...))
 		}
@@ -255,6 +262,28 @@ func (m mergedTargetMatch) commonExpansion() (terms []string) {
 		terms = answer.Expanded
 	}
 	return terms
+}
+
+// expandsDifferently reports whether the master's last match of an expression expanded it to other terms, or to none.
+func (c *masterConnection) expandsDifferently(key string, terms []string) bool {
+	own, _ := c.expansions.lookup(key)
+	return own != nil && !slices.Equal(own, terms)
+}
+
+// mustExpandItself reports whether to send p.unexpanded instead of p, because the master may define the nodegroups
+// differently.
+func (c *masterConnection) mustExpandItself(ctx context.Context, p *Publication) bool {
+	if p.unexpanded == nil {
+		return false
+	}
+	key := p.unexpanded.Target.cacheKey()
+	if _, hasAnswered := c.expansions.lookup(key); !hasAnswered { // it may have returned since the match
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, _ = c.resolveAndCacheMatch(ctx, p.unexpanded.Target)
+	}
+	_, hasAnswered := c.expansions.lookup(key)
+	return !hasAnswered || c.expandsDifferently(key, p.Target.Text)
 }
 
 // expand replaces e's nodegroups as its last match did, so that minions can check it.

@@ -202,7 +202,9 @@ func (m *Masters) ExplainMatch(
 		matches, masterErrs, err = m.MatchMinions(ctx, TargetExpression{Type: "list", Text: found.all})
 	}
 	for i, match := range matches {
-		matches[i].Conflict = found.facts[match.Machine].describeConflict(match.Machine)
+		f := found.facts[match.Machine]
+		matches[i].Conflict = f.describeConflict(match.Machine)
+		matches[i].LacksData = (f.isMember || f.wasMember) && f.id == unknown && f.cache == unknown
 	}
 	return matches, m.findUnchecked(ctx, e, found), masterErrs, err
 }

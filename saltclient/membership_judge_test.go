@@ -43,6 +43,7 @@ type judgedSite struct {
 	machines   []*judgedMachine
 	stopLeader context.CancelFunc
 	history    []string
+	isDead     [2]bool // by master, during the next match
 }
 
 // alwaysWanted is a machine that some of the targets select by its ID.
@@ -123,7 +124,7 @@ func (s *judgedSite) disturb() (doLookupsFail bool) {
 	for range s.rng.IntN(4) {
 		m, master := s.machines[s.rng.IntN(len(s.machines))], s.rng.IntN(2)
 		m.calmRuns = 0
-		switch choice := s.rng.IntN(15); {
+		switch choice := s.rng.IntN(16); {
 		case choice < 2:
 			m.role = map[string]string{"db": "web", "web": "db"}[m.role]
 			m.cached[master] = m.role // as after a highstate
@@ -153,6 +154,11 @@ func (s *judgedSite) disturb() (doLookupsFail bool) {
 			lookups := []string{"resolve", "standings"}
 			failing.InjectFault(salttest.Fault{Ops: lookups[:1], Calls: 1 + s.rng.IntN(2)}) // these succeed
 			failing.InjectFault(salttest.Fault{Ops: lookups[s.rng.IntN(2):], Err: saltclient.ErrUnreachable})
+		case choice == 15: // the leader's host dies, and its master with it
+			doLookupsFail = true
+			s.isDead[master] = true
+			s.electLeader()
+			s.masters[master].(*salttest.FakeMaster).InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		case choice == 14 && s.membersBeforeEdit == nil: // the targets are reworded
 			s.membersBeforeEdit = s.members
 			s.members = nil
@@ -229,6 +235,7 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 	if err == nil {
 		s.members, s.membersBeforeEdit = machines, nil
 	}
+	s.isDead = [2]bool{}
 	time.Sleep(70 * time.Second)
 }
 
@@ -240,7 +247,8 @@ func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
 	canRun := m.hasKey && !m.isDown && !m.inMaintenance
 	isByID := m.name == alwaysWanted
 	hasLookups, isCalm := m.calmRuns >= 0, m.calmRuns >= 1
-	isDisputed := m.isCachedAs("web") && !m.isCachedAs("db") && !isByID
+	isMatched := (m.cached[0] == "db" && !s.isDead[0]) || (m.cached[1] == "db" && !s.isDead[1])
+	isDisputed := m.isCachedAs("web") && !isMatched && !isByID
 
 	if wasMember && m.hasKey && m.role == "db" && m.own != "web" {
 		s.check(m, isInRun, "a member with its role has dropped out silently")

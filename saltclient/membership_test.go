@@ -180,6 +180,38 @@ func TestNewLeaderExpandsNodegroupBeforeLaunch(t *testing.T) {
 	})
 }
 
+// The master "two" has other minions, and defines the nodegroup differently. It returns just before the launch.
+func TestNewLeaderExpandsNodegroupWithoutMissingMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2", "db3")
+		s.OmitsUncached = true
+		s.DefineNodegroup("databases", "G@role:db")
+		s.UpdateMinion("db1", func(m *salttest.Minion) { m.UncachedOn = []string{"one"} })
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}} })
+		elsewhere := salttest.NewFleet("db3")
+		elsewhere.DefineNodegroup("databases", "db*")
+		s.masters[1] = deadMaster{elsewhere.NewMaster("two")}
+		job := compoundJob("databases")
+		job.TargetType = "nodegroup"
+		wrapped := &saltpeter.Launch{ID: s.nextID(nil), Machines: s.members}
+		direct := &saltpeter.Launch{ID: s.nextID(nil), Machines: s.members}
+
+		found, err := s.Resolve(t.Context(), *job, nil, false)
+		s.masters[1] = elsewhere.NewMaster("two")
+		s.Publish(t.Context(), wrapped, job, time.Minute)
+		s.Execute(t.Context(), direct, job, time.Now().Add(time.Minute))
+
+		if err != nil || len(found) != 3 {
+			t.Errorf("machines = %v (%v), want all members", found, err)
+		}
+		for _, id := range []saltpeter.LaunchID{wrapped.ID, direct.ID} {
+			if got := fmt.Sprint(s.Executions(id), elsewhere.Executions(id)); got != "map[db1:1 db2:1] map[db3:1]" {
+				t.Errorf("executions of %d = %s, want one on each member", id, got)
+			}
+		}
+	})
+}
+
 func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
@@ -192,8 +224,11 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 
 		s.assertMachines("I@a:b", "db1")
 		s.assertMachines("I@a:b and not G@role:db", "")
-		_, unchecked, _, err := s.ExplainMatch(t.Context(), compoundJob("I@a:b"))
+		kept, unchecked, _, err := s.ExplainMatch(t.Context(), compoundJob("I@a:b"))
 
+		if len(kept) != 1 || !kept[0].LacksData {
+			t.Errorf("machines = %+v, want db1 without data", kept)
+		}
 		if want := []string{"db2", "off"}; err != nil || !slices.Equal(unchecked, want) {
 			t.Errorf("unchecked = %q (%v), want %q", unchecked, err, want)
 		}

@@ -45,6 +45,7 @@ func (m *Masters) addMinionAnswers(
 		case canAsk: // with a cached no, a former member has to say yes like a newcomer
 			newcomers = append(newcomers, machine)
 			pingWait = answerWait
+			m.history.forgetMissedPingBefore(machine, time.Now().Add(-questionPause)) // its silence removes it
 		}
 	}
 	set := func(machines []string, v verdict) {

@@ -24,13 +24,21 @@ func (m *Masters) Publish(
 	if launch.IsFollowUp {
 		return m.publishFollowUp(ctx, launch, *job, window)
 	}
-	expanded := m.withExpandedTargets(ctx, job)
-	p, err := m.opts.Publication(launch, expanded, window)
+	build := func(job *saltpeter.Job) (*Publication, error) {
+		p, err := m.opts.Publication(launch, job, window)
+		if err == nil {
+			p.Target = jobTargetExpression(job)
+			p.ID = launch.ID
+		}
+		return p, err
+	}
+	p, err := build(m.withExpandedTargets(ctx, job))
+	if err == nil && hasNodegroup(jobTargetExpression(job).minionDataMatchTerms()) {
+		p.unexpanded, err = build(job)
+	}
 	if err != nil {
 		return err
 	}
-	p.Target = jobTargetExpression(expanded)
-	p.ID = launch.ID
 	isRepeat := m.history.recordAttempt(launch)
 	return m.publishToAllMachines(ctx, p, launch, job, isRepeat)
 }
@@ -125,6 +133,10 @@ func splitIntoRecipientGroups(launch *saltpeter.Launch, target TargetExpression,
 func (m *Masters) publishToGroup(
 	ctx context.Context, c *masterConnection, p Publication, group recipientGroup,
 ) ([]string, error) {
+	if c.mustExpandItself(ctx, &p) {
+		p = *p.unexpanded
+		group.target = p.Target.saltTargetForMinions(group.machines)
+	}
 	p.Target = group.target
 
 	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, it is

@@ -129,6 +129,7 @@ func (c *Connections) addSaltMatches(ctx context.Context, job *saltpeter.Job, re
 	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
 			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, Conflict: match.Conflict,
+			LacksData: match.LacksData,
 		})
 	}
 	return nil

@@ -97,6 +97,9 @@ func machineUpCell(up *bool) cell {
 }
 
 func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
+	if m.Known && m.LacksData && m.Maintenance == "" {
+		return cell{"kept from the last run: no master has usable data", yellow}
+	}
 	if m.Known {
 		return cell{m.Maintenance, yellow}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -105,6 +106,29 @@ func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
 		env.runSaltCommand(env.ctx, master, "salt-key", "-y", "-d", "m2")
 	}
 	env.waitForState(env.startRun("old", "m2"), "m2", "unmatched")
+	env.must(env.cluster.StopAll())
+}
+
+// The new leader has never matched the nodegroup, and can't ask the dead node's master how it defines it.
+func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
+	t.Parallel()
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions, o.IDs = 2, o.IDs[:2]
+		o.MasterOpts = map[string]any{"nodegroups": map[string]string{"db": "G@role:db", "nested": "N@db or L@a,b"}}
+	})
+	env.writeJobs("own", map[string]map[string]any{
+		"group": {"command": "true", "targets": "nested", "target_type": "nodegroup"},
+	})
+	env.waitForState(env.startRun("group"), "m2", "ok")
+
+	for _, master := range env.salt.Masters {
+		env.must(master.CopyCachedData("m1", "m2"))
+	}
+	env.must(env.killAndRestart(env.leader(), 0))
+	env.must(env.cluster.Nodes[0].Stop(syscall.SIGKILL, 10*time.Second))
+	env.leader()
+
+	env.waitForState(env.startRun("group"), "m2", "ok")
 	env.must(env.cluster.StopAll())
 }
 
