@@ -57,7 +57,7 @@ type Options struct {
 	// LastRun returns the machines that were part of the last run with the given targets. The second result is ignored.
 	// If it is nil, a job has only the machines that the masters match.
 	LastRun func(TargetExpression) (members, unmatched []string)
-	// Members returns the machines of a job's own last run. If it is set, LastRun only stands in for a master that
+	// Members returns the machines of a job's own last run. If it is set, LastRun is used only while a master
 	// doesn't answer.
 	Members func(*saltpeter.Job) optional.Members
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.

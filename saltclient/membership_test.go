@@ -310,7 +310,7 @@ func TestEditKeepsMachinesOfMasterThatIsDown(t *testing.T) {
 	}
 }
 
-func TestOtherJobStandsInOnlyForMasterThatIsDown(t *testing.T) {
+func TestOtherJobAddsOnlyMachinesOfMissingMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		s.otherJobsMembers = []string{"db1", "db2", "db3", "off", "off-elsewhere"}
