@@ -27,7 +27,6 @@ type judgedMachine struct {
 	isDown, hasKey  bool
 	inMaintenance   bool
 	hasBeenRefused  bool
-	wasDown         bool // during the last run
 	calmRuns        int  // since it or the masters last changed
 }
 
@@ -230,7 +229,6 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 			s.judge(m, slices.Contains(machines, m.name), ran[m.name] > 0)
 		}
 		m.calmRuns++
-		m.wasDown = m.isDown
 	}
 	if err == nil {
 		s.members, s.membersBeforeEdit = machines, nil
@@ -241,7 +239,7 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 
 func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
 	// After an edit, a cache that denies the role looks like the edit's purpose, unless the minion can object.
-	canObject := m.own == "db" && !m.isDown && !m.wasDown
+	canObject := m.own == "db" && !m.isDown
 	wasMemberBeforeEdit := slices.Contains(s.membersBeforeEdit, m.name)
 	wasMember := slices.Contains(s.members, m.name) || (wasMemberBeforeEdit && (canObject || !m.isCachedAs("web")))
 	canRun := m.hasKey && !m.isDown && !m.inMaintenance
@@ -265,7 +263,7 @@ func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
 	if !s.wants(m, m.own) || (hasLookups && s.usesPillar && isDisputed && m.cached[0] == m.cached[1]) {
 		s.check(m, !hasRun, "it ran against its own data, or the pillar of all masters")
 	}
-	if (hasLookups && !m.hasKey) || (isCalm && canRun && m.own == "web" && !isByID) {
+	if hasLookups && (!m.hasKey || (canRun && m.own == "web" && !isByID)) {
 		s.check(m, !isInRun, "a machine that has left fails the run")
 	}
 	if isCalm && canRun && m.own == "db" && !isDisputed && !m.hasBeenRefused {

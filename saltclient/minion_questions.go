@@ -34,8 +34,13 @@ func (m *Masters) addMinionAnswers(
 	pingWait := newcomerWait
 	var members, formerMembers, newcomers []string
 	for machine, f := range facts {
+		if !f.needsAnswer() {
+			continue
+		}
+		if f.cache == no { // silence would remove the machine or fail its run, so old silence must not count
+			m.history.forgetMissedPingBefore(machine, time.Now().Add(-questionPause))
+		}
 		switch {
-		case !f.needsAnswer():
 		case f.isMember:
 			members = append(members, machine)
 		case f.wasMember && f.cache == unknown:
@@ -45,7 +50,6 @@ func (m *Masters) addMinionAnswers(
 		case canAsk: // with a cached no, a former member has to say yes like a newcomer
 			newcomers = append(newcomers, machine)
 			pingWait = answerWait
-			m.history.forgetMissedPingBefore(machine, time.Now().Add(-questionPause)) // its silence removes it
 		}
 	}
 	set := func(machines []string, v verdict) {
