@@ -241,13 +241,15 @@ func (m *Masters) Resolve(
 	}
 
 	isHeld := func(id string) bool { return found.facts[id].decide() == held }
-	if neededCount != needAllMachines && slices.ContainsFunc(machines, func(id string) bool { return !isHeld(id) }) {
-		machines = slices.DeleteFunc(machines, isHeld) // they must not be picked
+	if neededCount != needAllMachines { // a held machine is picked only if there are too few others
+		heldMachines := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return !isHeld(id) })
+		spare := max(len(machines)-neededCount, 0)
+		machines = machinesExcept(machines, heldMachines[:min(spare, len(heldMachines))])
 	}
 
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
-		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found.keys, neededCount)
+		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, neededCount)
 		if err != nil {
 			return nil, err
 		}

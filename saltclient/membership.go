@@ -121,7 +121,21 @@ func (m *Masters) findMachines(ctx context.Context, job *saltpeter.Job) (jobMach
 		found, err := m.matchTarget(ctx, e)
 		return jobMachines{all: found.all, keys: found}, err
 	}
+
 	members := m.Members(job)
+	found, err := m.decideMachinesShared(ctx, e, members)
+	// A job that picks its machines needs members only if it would have too few.
+	if err == nil && len(found.all) < job.NumberOfTargets && len(machinesExcept(members.Picked, found.all)) > 0 {
+		members.Current = sortUnique(slices.Concat(members.Current, members.Picked))
+		return m.decideMachinesShared(ctx, e, members)
+	}
+	return found, err
+}
+
+// decideMachinesShared lets concurrent callers with the same targets and members share one decision.
+func (m *Masters) decideMachinesShared(
+	ctx context.Context, e TargetExpression, members optional.Members,
+) (jobMachines, error) {
 	decide := func(ctx context.Context, e TargetExpression, _ string) (jobMachines, error) {
 		return m.decideMachines(ctx, e, members)
 	}

@@ -29,6 +29,7 @@ type site struct {
 	members           []string // of the last run
 	membersBeforeEdit []string
 	otherJobsMembers  []string
+	picked            []string // by the last run of a job with number_of_targets
 	unreached         []string // before the edit
 	targetsBeforeEdit string
 	lastID            atomic.Int64
@@ -59,7 +60,7 @@ func (s *site) replaceLeader() {
 		Members: func(*saltpeter.Job) optional.Members {
 			return optional.Members{
 				Current: s.members, Former: s.membersBeforeEdit, Unreached: s.unreached,
-				FormerJob: compoundJob(s.targetsBeforeEdit),
+				FormerJob: compoundJob(s.targetsBeforeEdit), Picked: s.picked,
 			}
 		},
 		Publication: builder.Publication,
@@ -358,6 +359,84 @@ func TestEditToNodegroupKeepsOnlyMachinesThatMayMatch(t *testing.T) {
 			s.assertMachines("N@databases", map[int]string{3007: "db1 db2 db3", 3008: "db1 db2 db3 web"}[version])
 		})
 	}
+}
+
+// The last run has picked db1 and db2. Since then, db2 has changed.
+func TestJobThatPicksTooFewFallsBackOnItsLastMachines(t *testing.T) {
+	wrongCache := func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} }
+	loseCacheWhileBusy := func(m *salttest.Minion) { m.UncachedOn, m.Delay = []string{"one", "two"}, 3*time.Second }
+	tests := []struct {
+		name, targets string
+		count         int
+		change        func(*salttest.Minion)
+		want          string
+	}{
+		{"lost cache and a busy minion", "G@role:db", 2, loseCacheWhileBusy, "db1 db2"},
+		{"wrong grains", "G@role:db", 2, wrongCache, "db1 db2"},
+		{"wrong pillar", "I@role:db", 2, wrongCache, "db1 db2 (held)"},
+		{"wrong pillar, but enough others", "I@role:db", 1, wrongCache, "db1"},
+		{"new role", "G@role:db", 2, func(m *salttest.Minion) { m.Grains = nil }, "db1"},
+		{"key deleted", "G@role:db", 2, func(m *salttest.Minion) { m.NoKey = true }, "db1"},
+	}
+	for _, test := range tests {
+		for _, version := range []int{3007, 3008} {
+			t.Run(fmt.Sprint(test.name, "/", version), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s := newSite(t)
+					s.OmitsUncached = version == 3008
+					s.picked = []string{"db1", "db2"}
+					for _, id := range s.picked {
+						s.UpdateMinion(id, func(m *salttest.Minion) { m.Pillar = m.Grains })
+					}
+					s.UpdateMinion("db2", test.change)
+
+					if got := s.describeCandidates(test.targets, test.count); got != test.want {
+						t.Errorf("candidates = %q, want %q", got, test.want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestHeldMachinesTakeNoHealthyMachinesPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.picked = []string{"db1", "db2"}
+		for _, id := range []string{"db1", "db2", "db3"} {
+			s.UpdateMinion(id, func(m *salttest.Minion) { m.Pillar = map[string]string{"role": "db"} })
+		}
+		for _, id := range s.picked {
+			s.UpdateMinion(id, func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} })
+		}
+
+		if got, want := s.describeCandidates("I@role:db", 2), "db2 (held) db3"; got != want {
+			t.Errorf("candidates = %q, want %q", got, want)
+		}
+	})
+}
+
+// describeCandidates lists the machines of which a run would pick count.
+func (s *site) describeCandidates(targets string, count int) string {
+	s.t.Helper()
+	job := compoundJob(targets)
+	job.NumberOfTargets = count
+	found, err := s.Resolve(s.t.Context(), *job, nil, true)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+
+	var words []string
+	for _, machine := range found {
+		words = append(words, machine.Machine)
+		if machine.Hold != "" {
+			words = append(words, "(held)")
+		}
+		if !machine.Up {
+			words = append(words, "(down)")
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {

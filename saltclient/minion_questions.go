@@ -173,9 +173,11 @@ func (m *Masters) pingFilter(e TargetExpression) TargetExpression {
 
 // askUnconfirmed returns those of the machines that match e, although they missed a ping with that filter. A master
 // without a match in its cache publishes no such ping.
-func (m *Masters) askUnconfirmed(ctx context.Context, e TargetExpression, machines []string) (matching []string) {
+func (m *Masters) askUnconfirmed(
+	ctx context.Context, e TargetExpression, machines []string, pingWait time.Duration,
+) (matching []string) {
 	if e = m.expand(e); m.canAsk(e) && ctx.Err() == nil {
-		matching, _ = m.askMinions(ctx, e, machines, newcomerWait)
+		matching, _ = m.askMinions(ctx, e, machines, pingWait)
 	}
 	return matching
 }

@@ -73,10 +73,10 @@ func (m *Masters) pingAndRecordMissedReplies(
 
 // findUpMachines pings the given machines, and returns the set of those that are considered up.
 //
-// The target argument is the job's target expression, and found says which masters know each machine. neededCount is
+// The target argument is the job's target expression, and found holds the facts about its machines. neededCount is
 // how many machines the job needs, or needAllMachines.
 func (m *Masters) findUpMachines(
-	ctx context.Context, machines []string, target TargetExpression, found mergedTargetMatch, neededCount int,
+	ctx context.Context, machines []string, target TargetExpression, found jobMachines, neededCount int,
 ) (map[string]bool, error) {
 	timeout := pingTimeout
 	if m.opts.PingTimeout != nil {
@@ -103,10 +103,17 @@ func (m *Masters) findUpMachines(
 		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
 	if len(answered) < neededCount {
-		answered = append(answered, m.askUnconfirmed(ctx, target, machinesExcept(machines, answered))...)
+		unconfirmed := machinesExcept(machines, answered)
+		for _, id := range unconfirmed {
+			// Without a cached match it may have had no ping, except the short one for newcomers.
+			if f := found.facts[id]; f.id == unknown && f.cache != yes {
+				m.history.forgetMissedPingBefore(id, time.Now())
+			}
+		}
+		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, answerWait)...)
 	}
 	up := sets.Of(answered)
-	hasWorkingMaster := found.minionsOnWorkingMasters()
+	hasWorkingMaster := found.keys.minionsOnWorkingMasters()
 
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
 	mustConfirm := opts.filter.dependsOnMinionData()

@@ -123,7 +123,7 @@ func (m *Masters) confirmMatch(
 	if err != nil {
 		return nil, err
 	}
-	for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed)) {
+	for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed), newcomerWait) {
 		onConfirmed(machine)
 		confirmed = append(confirmed, machine)
 	}

@@ -48,7 +48,7 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []st
 	key := targetsKey(e.Type, e.Text)
 	var newest uint64
 	for _, name := range f.jobsWithTargets(view, key) {
-		if run, job := findLastFullRun(view, name); hasTargets(job, key) {
+		if run, job := findLastFullRun(view, name); hasTargets(job, key) && job.NumberOfTargets == 0 {
 			newest = max(newest, run)
 		}
 	}
@@ -62,9 +62,15 @@ func (f *lastRunFinder) members(job *saltpeter.Job) (m optional.Members) {
 	view := f.state.View()
 	key := targetsKey(job.TargetType, job.Targets)
 	last, lastJob := findLastFullRun(view, job.Name)
-	if hasTargets(lastJob, key) {
+	switch {
+	case lastJob != nil && lastJob.NumberOfTargets > 0:
+		if hasTargets(lastJob, key) {
+			m.Picked, _ = readMembers(view, last)
+		}
+		last = 0 // that run says nothing about the other machines, so all open failures count
+	case hasTargets(lastJob, key):
 		m.Current, _ = readMembers(view, last)
-	} else {
+	default:
 		m.FormerJob = lastJob
 		m.Former, m.Unreached = readMembers(view, last)
 	}
@@ -94,8 +100,8 @@ func hasTargets(job *saltpeter.Job, key string) bool {
 	return job != nil && targetsKey(job.TargetType, job.Targets) == key
 }
 
-// findLastFullRun returns a job's newest run on all its machines, and that run's definition. It returns zero values if
-// there is none, as for a job that picks its machines.
+// findLastFullRun returns a job's newest run that was not limited to named machines, and that run's definition. It
+// returns zero values if there is none.
 func findLastFullRun(view *fsm.View, name string) (num uint64, definition *saltpeter.Job) {
 	searched := 0
 	view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
@@ -103,7 +109,7 @@ func findLastFullRun(view *fsm.View, name string) (num uint64, definition *saltp
 		if len(run.Machines) > 0 || run.Counts.Total() == 0 {
 			return searched < maxSearchedRuns
 		}
-		if job, ok := view.Definition(run.Digest); ok && job.NumberOfTargets == 0 {
+		if job, ok := view.Definition(run.Digest); ok {
 			num, definition = run.Num, job
 		}
 		return false

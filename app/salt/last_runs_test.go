@@ -56,6 +56,23 @@ func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
 	}
 }
 
+func TestPickedMachinesAreKeptApartFromMembers(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	job := apptest.NewJob("j")
+	job.NumberOfTargets = 1
+	store.Activate(job)
+	num := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1", "m2"}})
+	finder := lastRunFinder{state: store.Store}
+
+	members := finder.members(job)
+	shared, _ := finder.machines(saltclient.TargetExpression{Type: job.TargetType, Text: job.Targets})
+
+	if got, want := fmt.Sprint(members.Picked, members.Current, shared), "[m1] [] []"; got != want {
+		t.Errorf("the picked machines, the members and those of any job = %s, want %s", got, want)
+	}
+}
+
 func BenchmarkMembersKey(b *testing.B) {
 	store := apptest.NewStore(b, nil)
 	job := apptest.NewJob("j")

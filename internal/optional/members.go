@@ -17,6 +17,9 @@ type Members struct {
 	Former    []string       // if the targets have been edited since
 	Unreached []string       // the former members on which the run tried to start the command, but didn't
 	FormerJob *saltpeter.Job // the definition before the edit
+
+	// Picked replaces Current if the run picked its machines. It is no part of the key, so such jobs share their match.
+	Picked []string
 }
 
 // MembersKey identifies [Members] within this process. Jobs with equal targets and keys can share a match.
