@@ -28,6 +28,7 @@ type launchRoutingHistory struct {
 	order            []saltpeter.LaunchID // keys of launches, oldest first
 	preferredMasters map[string]string    // machine → name of the master that it listens to
 	lastSeen         map[string]time.Time // machine → when a wrapper last connected from it
+	lastReply        map[string]time.Time // machine → when it last answered a ping
 	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when it responds again
 }
 
@@ -43,6 +44,7 @@ func newLaunchHistory() launchRoutingHistory {
 		launches:         make(map[saltpeter.LaunchID]*launchRecord),
 		preferredMasters: make(map[string]string),
 		lastSeen:         make(map[string]time.Time),
+		lastReply:        make(map[string]time.Time),
 		missedPing:       make(map[string]time.Time),
 	}
 }
@@ -130,8 +132,10 @@ func (h *launchRoutingHistory) recordPingReply(machine, master string) {
 	defer h.mu.Unlock()
 	if h.preferredMasters[machine] == "" && len(h.preferredMasters) >= maxTrackedMachines {
 		clear(h.preferredMasters)
+		clear(h.lastReply)
 	}
 	h.preferredMasters[machine] = master
+	h.lastReply[machine] = time.Now()
 	delete(h.missedPing, machine)
 }
 
@@ -172,6 +176,17 @@ func (h *launchRoutingHistory) wrapperSeenSince(machine string, cutoff time.Time
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.lastSeen[machine].After(cutoff)
+}
+
+// machinesUpSince returns those of the machines that have connected or answered a ping after the cutoff time, and
+// have missed no ping since.
+func (h *launchRoutingHistory) machinesUpSince(machines []string, cutoff time.Time) []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool {
+		wasUp := h.lastSeen[machine].After(cutoff) || h.lastReply[machine].After(cutoff)
+		return !wasUp || !h.missedPing[machine].IsZero()
+	})
 }
 
 // preferredMaster returns the name of the given machine's Salt master, or "" if the master is unknown.

@@ -439,6 +439,42 @@ func (s *site) describeCandidates(targets string, count int) string {
 	return strings.Join(words, " ")
 }
 
+// db2 has given up its role and refreshed. It then takes longer to reply than a match waits for a ping.
+func TestBusyMinionLeavesWithoutFailingTheRun(t *testing.T) {
+	signsOfLife := map[string]func(*site){
+		"wrapper": func(s *site) { s.WrapperConnected(1, "db2") },
+		"ping":    func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) },
+	}
+	for name, showLife := range signsOfLife {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t, "db1", "db2")
+				showLife(s)
+
+				s.UpdateMinion("db2", func(m *salttest.Minion) { m.Grains, m.Delay = nil, 8*time.Second })
+
+				s.assertMachines("G@role:db", "db1")
+			})
+		})
+	}
+}
+
+func TestMinionThatHasJustDiedDelaysOnlyOneMatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2")
+		s.WrapperConnected(1, "db2")
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Grains, m.Down = nil, true })
+		s.assertMachines("G@role:db", "db1 db2")
+		start := time.Now()
+
+		s.assertMachines("G@role:db", "db1 db2")
+
+		if waited := time.Since(start); waited > 0 {
+			t.Errorf("a later match waited for %s", waited)
+		}
+	})
+}
+
 func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "db1")

@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// newcomerWait is how long a match waits for a minion's ping. answerWait applies to members, and to the question.
+	// newcomerWait and memberWait are how long a match waits for a minion's ping.
 	newcomerWait = 2 * time.Second
-	answerWait   = 5 * time.Second
+	memberWait   = 5 * time.Second
+	// answerWait is how long a minion that is up may take to answer the question.
+	answerWait = 10 * time.Second
 	// A minion that was silent is not waited for during answerMemory, and is pinged again after questionPause.
 	answerMemory  = time.Hour
 	questionPause = time.Minute
@@ -49,7 +51,7 @@ func (m *Masters) addMinionAnswers(
 			newcomers = append(newcomers, machine)
 		case canAsk: // with a cached no, a former member has to say yes like a newcomer
 			newcomers = append(newcomers, machine)
-			pingWait = answerWait
+			pingWait = memberWait
 		}
 	}
 	set := func(machines []string, v verdict) {
@@ -72,11 +74,11 @@ func (m *Masters) addMinionAnswers(
 
 	var staying, leaving []string
 	if canAsk {
-		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), slices.Concat(members, formerMembers), answerWait)
+		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), slices.Concat(members, formerMembers), memberWait)
 	} else {
 		// No minion can say no. The cache is final, and so is the silence of a minion that is up and gets the ping.
-		up := m.findAnsweringMinions(ctx, machinesAmong(formerMembers, matched), answerWait)
-		staying, _ = m.askMinions(ctx, e, up, answerWait)
+		up := m.findAnsweringMinions(ctx, machinesAmong(formerMembers, matched), memberWait)
+		staying, _ = m.askMinions(ctx, e, up, memberWait)
 		leaving = slices.Concat(members, machinesExcept(up, staying))
 	}
 	wg.Wait()
@@ -106,21 +108,24 @@ func (m *Masters) canAsk(e TargetExpression) bool {
 }
 
 // askMinions returns the minions that say that e matches their own data, and those that say that it doesn't. Each has
-// pingWait to show that it is up.
+// pingWait to show that it is up, unless it has just shown that: a busy minion would miss the ping.
 func (m *Masters) askMinions(
 	ctx context.Context, e TargetExpression, minions []string, pingWait time.Duration,
 ) (matching, others []string) {
-	up := m.findAnsweringMinions(ctx, minions, pingWait)
+	up := m.history.machinesUpSince(minions, time.Now().Add(-questionPause))
+	up = append(up, m.findAnsweringMinions(ctx, machinesExcept(minions, up), pingWait)...)
 	if len(up) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
-	defer cancel()
 	if !m.canAsk(e) {
+		ctx, cancel := context.WithTimeout(ctx, memberWait) // a minion that doesn't match never replies
+		defer cancel()
 		matching, _ = m.ping(ctx, up, pingOptions{filter: m.pingFilter(e), isUrgent: true, idleTimeout: newcomerWait})
 		return matching, nil
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
 	replies, _ := m.QueryMinions(ctx, Publication{
 		ID: m.opts.QuestionID(up), Function: matchFunction, Kwargs: map[string]any{"tgt": e.termsCheckableByMinion()},
 	}, up)

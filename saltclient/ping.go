@@ -110,7 +110,7 @@ func (m *Masters) findUpMachines(
 				m.history.forgetMissedPingBefore(id, time.Now())
 			}
 		}
-		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, answerWait)...)
+		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, memberWait)...)
 	}
 	up := sets.Of(answered)
 	hasWorkingMaster := found.keys.minionsOnWorkingMasters()
