@@ -3,6 +3,7 @@ package saltclient
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -178,6 +179,40 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 		calls := slices.DeleteFunc(a.drainCalls(), func(call string) bool { return call == "health" })
 		if len(calls) > 0 {
 			t.Errorf("calls by a non-leader = %q, want none", calls)
+		}
+	})
+}
+
+func TestDeadKeysDoNotMakeMasterLookSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys := []string{"alive"}
+		for i := range 2000 {
+			keys = append(keys, fmt.Sprint("dead", i))
+		}
+		master := &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: keys, connected: []string{"alive"}}}
+		m := NewMasters(Options{
+			Masters: func() []Master { return []Master{master} },
+			Leads:   func() bool { return true },
+			Logger:  slog.New(slog.DiscardHandler),
+		})
+		go m.Run(t.Context())
+
+		for second := range 11 * 60 {
+			time.Sleep(time.Second)
+			if m.States()[0].Silent {
+				t.Fatalf("the master is reported as silent after %d s", second)
+			}
+			if second == 60 {
+				master.drainCalls()
+			}
+		}
+
+		pings := slices.DeleteFunc(master.drainCalls(), func(call string) bool { return call == "health" })
+		if len(pings) > 10 {
+			t.Errorf("%d pings were published in ten minutes, want one a minute", len(pings))
+		}
+		if m.ProbeMinions(t.Context())[0].Silent {
+			t.Error("the doctor's probe reports the master as silent")
 		}
 	})
 }

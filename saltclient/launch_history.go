@@ -128,13 +128,23 @@ func (h *launchRoutingHistory) recordWrapperConnected(machine string) {
 
 // recordPingReply records that a machine has answered through a master.
 func (h *launchRoutingHistory) recordPingReply(machine, master string) {
+	h.recordReply(machine)
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.preferredMasters[machine] == "" && len(h.preferredMasters) >= maxTrackedMachines {
 		clear(h.preferredMasters)
-		clear(h.lastReply)
 	}
 	h.preferredMasters[machine] = master
+}
+
+// recordReply records that a machine has answered a ping.
+func (h *launchRoutingHistory) recordReply(machine string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.lastReply[machine].IsZero() && len(h.lastReply) >= maxTrackedMachines {
+		clear(h.lastReply)
+	}
 	h.lastReply[machine] = time.Now()
 	delete(h.missedPing, machine)
 }

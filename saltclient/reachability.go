@@ -66,7 +66,7 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 			due := c.reachability.probeDue()
 			c.mu.Unlock()
 			if due {
-				c.probeMinions(ctx)
+				m.probeMaster(ctx, c)
 			}
 		})
 	}
@@ -75,7 +75,7 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 // ProbeMinions probes each master right now, and returns the masters' states. It is meant for diagnostics, so it sets
 // MasterState.Silent after just one failed probe.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
-	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
+	m.forEachConnection(func(c *masterConnection) { m.probeMaster(ctx, c) })
 
 	conns := m.allConnections()
 	states := make([]MasterState, len(conns))
@@ -89,9 +89,9 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	return states
 }
 
-// probeMinions checks that the master can reach its minions, by pinging a random sample of them. If no minion replies,
+// probeMaster checks that the master can reach its minions, by pinging a random sample of them. If no minion replies,
 // it records a failed probe. It does nothing if the master has no minions.
-func (c *masterConnection) probeMinions(ctx context.Context) {
+func (m *Masters) probeMaster(ctx context.Context, c *masterConnection) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key
 	// A failing master is probed only if its own key has changed since the last reply from a minion.
@@ -100,18 +100,28 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 	if c.reachability.failedProbes > 0 {
 		sampleSize = maxMachinesPerListTarget
 	}
+	isLastProbe := c.reachability.failedProbes == maxFailedProbes-1
 	c.mu.Unlock()
 	if !shouldProbe || len(minions) == 0 {
 		return
 	}
 
 	rand.Shuffle(len(minions), func(i, j int) { minions[i], minions[j] = minions[j], minions[i] })
-	sample := minions[:min(sampleSize, len(minions))]
+	// Most keys may belong to retired machines, so those that were up when last seen go first. Without any of those,
+	// only a ping of all minions shows that the master reaches none.
+	wereUp := m.history.machinesUpSince(minions, time.Time{})
+	if isLastProbe && len(wereUp) == 0 {
+		sampleSize = len(minions)
+	}
+	sample := slices.Concat(wereUp, machinesExcept(minions, wereUp))[:min(sampleSize, len(minions))]
 
 	// One reply is enough, so the first one cancels the ping.
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(string) { cancel() })
+	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(machine string) {
+		m.history.recordReply(machine) // every master is probed, so the reply must not change the machine's master
+		cancel()
+	})
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
