@@ -125,7 +125,7 @@ func (m *Masters) findMachines(ctx context.Context, job *saltpeter.Job) (jobMach
 	members := m.Members(job)
 	found, err := m.decideMachinesShared(ctx, e, members)
 	// A job that picks its machines needs members only if it would have too few.
-	if err == nil && len(found.all) < job.NumberOfTargets && len(machinesExcept(members.Picked, found.all)) > 0 {
+	if len(found.all) < job.NumberOfTargets && len(machinesExcept(members.Picked, found.all)) > 0 {
 		members.Current = sortUnique(slices.Concat(members.Current, members.Picked))
 		return m.decideMachinesShared(ctx, e, members)
 	}

@@ -399,6 +399,21 @@ func TestJobThatPicksTooFewFallsBackOnItsLastMachines(t *testing.T) {
 	}
 }
 
+func TestPickedMachineStaysWithWrongCacheAndDeadMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.picked = []string{"db1"}
+		for _, id := range []string{"db1", "db2"} {
+			s.UpdateMinion(id, func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}} })
+		}
+		s.masters[1] = deadMaster{s.masters[1]}
+
+		if got := s.describeCandidates("G@role:db", 1); got != "db1" {
+			t.Errorf("candidates = %q, want db1", got)
+		}
+	})
+}
+
 func TestHeldMachinesTakeNoHealthyMachinesPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)

@@ -118,8 +118,10 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	})
 	env.writeJobs("own", map[string]map[string]any{
 		"group": {"command": "true", "targets": "nested", "target_type": "nodegroup"},
+		"any":   {"command": "true", "targets": "db", "target_type": "nodegroup", "number_of_targets": 1},
 	})
 	env.waitForState(env.startRun("group"), "m2", "ok")
+	env.waitForState(env.startRun("any"), "m2", "ok")
 
 	for _, master := range env.salt.Masters {
 		env.must(master.CopyCachedData("m1", "m2"))
@@ -129,6 +131,7 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	env.leader()
 
 	env.waitForState(env.startRun("group"), "m2", "ok")
+	env.waitForState(env.startRun("any"), "m2", "ok")
 	env.must(env.cluster.StopAll())
 }
 
