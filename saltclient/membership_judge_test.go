@@ -27,7 +27,7 @@ type judgedMachine struct {
 	isDown, hasKey  bool
 	inMaintenance   bool
 	hasBeenRefused  bool
-	calmRuns        int  // since it or the masters last changed
+	calmRuns        int // since it or the masters last changed
 }
 
 func (m *judgedMachine) refresh() { m.own, m.cached = m.role, [2]string{m.role, m.role} }
@@ -215,6 +215,9 @@ func (s *judgedSite) runAndJudge(doLookupsFail bool) {
 		s.applyToFleet(m)
 		if m.hasKey { // another job with the same targets has every machine
 			s.otherJobsMembers = append(s.otherJobsMembers, m.name)
+		}
+		if m.hasKey && !m.isDown && s.rng.IntN(2) == 0 { // it has just run some other job
+			s.WrapperConnected(0, m.name)
 		}
 		s.history = append(s.history, fmt.Sprintf("%+v", *m))
 	}

@@ -474,6 +474,26 @@ func TestBusyMinionLeavesWithoutFailingTheRun(t *testing.T) {
 	}
 }
 
+// db2 has moved to the master "two", which has lost its data. The copy on "one" is from before db2 had its role.
+func TestOldPillarOnAnotherMasterHoldsNoMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db2")
+		s.Ping(t.Context(), []string{"db2"})
+		s.UpdateMinion("db2", func(m *salttest.Minion) {
+			m.Pillar = m.Grains
+			m.Masters = []string{"two"}
+			m.UncachedOn = m.Masters
+			m.CachedOn = map[string]salttest.Data{"one": {}}
+		})
+
+		found, err := s.Resolve(t.Context(), *compoundJob("I@role:db"), nil, false)
+
+		if err != nil || len(found) != 1 || found[0].Hold != "" {
+			t.Errorf("machines = %+v (%v), want db2 without a hold", found, err)
+		}
+	})
+}
+
 func TestMinionThatHasJustDiedDelaysOnlyOneMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "db1", "db2")

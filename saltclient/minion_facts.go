@@ -80,12 +80,14 @@ func (m *Masters) gatherFacts(
 
 	m.addMinionAnswers(ctx, expanded, facts, found.all, optional.Members{Current: last.Former}.Key())
 	// If a minion's own master lacks its data, another master's no may be from long ago.
-	disputed := slices.DeleteFunc(slices.Clone(members), func(id string) bool { return facts[id].minion != yes })
+	isUndisputed := func(id string) bool { return facts[id].minion != yes || facts[id].cache != no }
+	disputed := slices.DeleteFunc(slices.Clone(members), isUndisputed)
 	for c, answer := range usable.answers {
+		withData := machinesExcept(machinesAmong(disputed, answer.Minions), answer.NoPillar)
+		withoutData := machinesExcept(disputed, withData)
+		m.Locate(ctx, withoutData)
 		usesOtherMaster := func(id string) bool { return m.history.preferredMaster(id) != c.getMaster().Name() }
-		own := slices.DeleteFunc(slices.Clone(disputed), usesOtherMaster)
-		withData := machinesExcept(machinesAmong(own, answer.Minions), answer.NoPillar)
-		update(machinesExcept(own, withData), func(f *machineFacts) { f.cache = unknown })
+		update(slices.DeleteFunc(withoutData, usesOtherMaster), func(f *machineFacts) { f.cache = unknown })
 	}
 	return facts, byID
 }
