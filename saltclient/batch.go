@@ -31,6 +31,7 @@ const (
 type pendingLaunch struct {
 	publication Publication
 	machines    []string
+	failing     <-chan struct{} // see failoverSignal
 
 	done     chan struct{} // closed once the fields below are set
 	expected []string      // minions that the master listed as recipients
@@ -47,6 +48,7 @@ type launchBatcher struct {
 // publishBatched publishes a launch through one master, together with the other launches that are waiting for that
 // master. It blocks until the launch has been published, and returns the minions that the master listed as recipients.
 func (m *Masters) publishBatched(ctx context.Context, c *masterConnection, launch *pendingLaunch) ([]string, error) {
+	launch.failing = c.failoverSignal()
 	batcher := &c.batcher
 	batcher.mu.Lock()
 	batcher.pending = append(batcher.pending, launch)
@@ -82,11 +84,25 @@ func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnectio
 
 		// Launches that arrive during these publishes are collected for the next iteration.
 		var wg sync.WaitGroup
-		for _, bundle := range groupLaunchesIntoBundles(launches) {
+		for _, bundle := range groupLaunchesIntoBundles(releaseForFailover(c, launches)) {
 			wg.Go(func() { m.publishLaunchBundle(ctx, c, bundle) })
 		}
 		wg.Wait()
 	}
+}
+
+// releaseForFailover ends the launches during whose wait the master started failing, and returns the others.
+func releaseForFailover(c *masterConnection, launches []*pendingLaunch) (rest []*pendingLaunch) {
+	for _, launch := range launches {
+		select {
+		case <-launch.failing:
+			launch.err = c.waitError(errMasterFailed)
+			close(launch.done)
+		default:
+			rest = append(rest, launch)
+		}
+	}
+	return rest
 }
 
 // groupLaunchesIntoBundles divides launches into bundles. The launches in a bundle have the same wrapper settings, and
@@ -157,8 +173,8 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
-		// Remember the bundle's job ID, because minions report failures under it. A launch with such a record is not
-		// bundled again, so skip the record if nothing was published.
+		// Remember the bundle's job ID, because minions report failures under it. A launch with such a record is repeated
+		// on its own, so skip the record if nothing was published.
 		if isBundle && !isDefinitelyNotPublished(err) {
 			m.history.recordLaunchInBundle(launch.publication.ID, p.ID)
 		}

@@ -147,3 +147,47 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 		}
 	})
 }
+
+func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
+	// The first launch is sent alone, and the others are collected meanwhile.
+	for name, hangsAtOnce := range map[string]bool{"while they are collected": true, "with their bundle": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const latency = 100 * time.Millisecond
+				hanging := &stubMaster{name: "m1", keys: []string{"a"}, latency: latency, hangs: hangsAtOnce}
+				working := &stubMaster{name: "m2", keys: []string{"a"}, latency: latency}
+				m := NewMasters(Options{
+					Masters:     func() []Master { return []Master{hanging, working} },
+					Publication: newTestStarter().Publication,
+					Together:    func() bool { return true },
+					QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
+					Logger:      slog.New(slog.DiscardHandler),
+				})
+				job := &saltpeter.Job{WrapperPath: "/w"}
+				start := time.Now()
+				var g errgroup.Group
+				for n := range 30 {
+					launch := newTestLaunch(t)
+					launch.ID += saltpeter.LaunchID(n)
+					launch.Machines = []string{"a"}
+					launch.IsFirstAttempt = true
+					g.Go(func() error { return m.Publish(t.Context(), launch, job, time.Minute) })
+					synctest.Wait()
+				}
+				hanging.mu.Lock()
+				hanging.hangs = true
+				hanging.mu.Unlock()
+
+				if err := g.Wait(); err != nil {
+					t.Error(err)
+				}
+				if elapsed := time.Since(start); elapsed > masterCallTimeout+3*latency {
+					t.Errorf("the launches took %v, want only one wait for the hanging master", elapsed)
+				}
+				if calls := working.drainCalls(); len(calls) > 2 {
+					t.Errorf("the other master got %d publishes, want one launch and one bundle", len(calls))
+				}
+			})
+		})
+	}
+}

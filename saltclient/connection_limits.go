@@ -43,9 +43,14 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 	c.waitingCalls.Add(-1)
 	c.waitedNanos.Add(int64(time.Since(start)))
 	if err != nil {
-		return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.getMaster().Name(), err)
+		return c.waitError(err)
 	}
 	return nil
+}
+
+// waitError returns the error for a call that ended before its turn.
+func (c *masterConnection) waitError(cause error) error {
+	return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.getMaster().Name(), cause)
 }
 
 // acquireCallQuota waits until a call to the master is allowed. A call that sends data to minions (broadcastSize > 0)

@@ -74,7 +74,7 @@ func (m *Masters) publishToAllMachines(
 
 	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, p.Target, machines) }
 	send := func(c *masterConnection, _ int, group recipientGroup) ([]string, error) {
-		return m.publishToGroup(ctx, c, *p, group)
+		return m.publishToGroup(ctx, c, *p, group, launch.IsFirstAttempt)
 	}
 	sendToMachines := m.sendWithFailover
 	if viaAll {
@@ -131,7 +131,7 @@ func splitIntoRecipientGroups(launch *saltpeter.Launch, target TargetExpression,
 // publishToGroup sends a publication to one group of machines through one master, and returns the machines that the
 // master did not list as recipients.
 func (m *Masters) publishToGroup(
-	ctx context.Context, c *masterConnection, p Publication, group recipientGroup,
+	ctx context.Context, c *masterConnection, p Publication, group recipientGroup, isFirstAttempt bool,
 ) ([]string, error) {
 	if c.mustExpandItself(ctx, &p) {
 		p = *p.unexpanded
@@ -139,8 +139,8 @@ func (m *Masters) publishToGroup(
 	}
 	p.Target = group.target
 
-	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, it is
-	// retried on its own.
+	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, a later
+	// attempt sends it on its own. Moving on to the next master is part of the same attempt.
 	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
 	supportsBundling := p.payload != nil
 	canBundle := supportsBundling && isSmallList && m.Gathers() // Gathers reports whether bundling is enabled
@@ -148,7 +148,7 @@ func (m *Masters) publishToGroup(
 
 	var expected []string
 	var err error
-	if canBundle && len(earlierBundles) == 0 {
+	if canBundle && (isFirstAttempt || len(earlierBundles) == 0) {
 		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)
 	} else {
