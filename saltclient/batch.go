@@ -152,7 +152,8 @@ func (l *pendingLaunch) bytesInBundle() int {
 // publishLaunchBundle publishes several launches as one bundle, and wakes the callers that wait for them.
 // A single launch is published unchanged, under its own ID.
 func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, launches []*pendingLaunch) {
-	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
+	// This includes the wait for the load limits. Only the call's own timeout marks the master as failing.
+	ctx, cancel := context.WithTimeout(ctx, 2*masterCallTimeout)
 	defer cancel()
 
 	p := launches[0].publication

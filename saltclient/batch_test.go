@@ -158,6 +158,7 @@ func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
 				working := &stubMaster{name: "m2", keys: []string{"a"}, latency: latency}
 				m := NewMasters(Options{
 					Masters:     func() []Master { return []Master{hanging, working} },
+					Limits:      Limits{Publishes: 2}, // so that a bundle waits before its call begins
 					Publication: newTestStarter().Publication,
 					Together:    func() bool { return true },
 					QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
@@ -181,11 +182,14 @@ func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
 				if err := g.Wait(); err != nil {
 					t.Error(err)
 				}
-				if elapsed := time.Since(start); elapsed > masterCallTimeout+3*latency {
+				if elapsed := time.Since(start); elapsed >= 2*masterCallTimeout {
 					t.Errorf("the launches took %v, want only one wait for the hanging master", elapsed)
 				}
 				if calls := working.drainCalls(); len(calls) > 2 {
 					t.Errorf("the other master got %d publishes, want one launch and one bundle", len(calls))
+				}
+				if m.allConnections()[0].isWorking() {
+					t.Error("the next launch would try the hanging master first again")
 				}
 			})
 		})
