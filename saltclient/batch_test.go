@@ -110,13 +110,7 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stubMaster{name: "m1", keys: []string{"a", "b", "c"}, latency: 100 * time.Millisecond}
 		s.connected = s.keys
-		m := NewMasters(Options{
-			Masters:     func() []Master { return []Master{s} },
-			Publication: newTestStarter().Publication,
-			Together:    func() bool { return true },
-			QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
-			Logger:      slog.New(slog.DiscardHandler),
-		})
+		m := newBundlingMasters(Limits{}, s)
 		start := time.Now()
 		var g errgroup.Group
 		for n := range 60 {
@@ -156,25 +150,10 @@ func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
 				const latency = 100 * time.Millisecond
 				hanging := &stubMaster{name: "m1", keys: []string{"a"}, latency: latency, hangs: hangsAtOnce}
 				working := &stubMaster{name: "m2", keys: []string{"a"}, latency: latency}
-				m := NewMasters(Options{
-					Masters:     func() []Master { return []Master{hanging, working} },
-					Limits:      Limits{Publishes: 2}, // so that a bundle waits before its call begins
-					Publication: newTestStarter().Publication,
-					Together:    func() bool { return true },
-					QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
-					Logger:      slog.New(slog.DiscardHandler),
-				})
-				job := &saltpeter.Job{WrapperPath: "/w"}
+				limits := Limits{Publishes: 2} // so that a bundle waits before its call begins
+				m := newBundlingMasters(limits, hanging, working)
 				start := time.Now()
-				var g errgroup.Group
-				for n := range 30 {
-					launch := newTestLaunch(t)
-					launch.ID += saltpeter.LaunchID(n)
-					launch.Machines = []string{"a"}
-					launch.IsFirstAttempt = true
-					g.Go(func() error { return m.Publish(t.Context(), launch, job, time.Minute) })
-					synctest.Wait()
-				}
+				g := publishInTurn(t, m, 30, true)
 				hanging.mu.Lock()
 				hanging.hangs = true
 				hanging.mu.Unlock()
@@ -194,4 +173,49 @@ func TestLaunchesLeaveHangingMasterTogether(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A minion that didn't answer a bundle may be unable to run it.
+func TestBundledLaunchesAreRepeatedOnTheirOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &stubMaster{name: "m1", keys: []string{"a"}, latency: 100 * time.Millisecond}
+		m := newBundlingMasters(Limits{}, s)
+		for _, attempt := range []struct {
+			isFirst       bool
+			wantPublishes int
+		}{{true, 2}, {false, 5}} {
+			if err := publishInTurn(t, m, 5, attempt.isFirst).Wait(); err != nil {
+				t.Error(err)
+			}
+			if calls := s.drainCalls(); len(calls) != attempt.wantPublishes {
+				t.Errorf("calls = %q, want %d publishes", calls, attempt.wantPublishes)
+			}
+		}
+	})
+}
+
+func newBundlingMasters(limits Limits, masters ...Master) *Masters {
+	return NewMasters(Options{
+		Masters:     func() []Master { return masters },
+		Limits:      limits,
+		Publication: newTestStarter().Publication,
+		Together:    func() bool { return true },
+		QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
+		Logger:      slog.New(slog.DiscardHandler),
+	})
+}
+
+// publishInTurn begins to publish launches for the machine "a", each as soon as the previous one is blocked.
+func publishInTurn(t *testing.T, m *Masters, count int, isFirstAttempt bool) *errgroup.Group {
+	t.Helper()
+	g := new(errgroup.Group)
+	for n := range count {
+		launch := newTestLaunch(t)
+		launch.ID += saltpeter.LaunchID(n)
+		launch.Machines = []string{"a"}
+		launch.IsFirstAttempt = isFirstAttempt
+		g.Go(func() error { return m.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: "/w"}, time.Minute) })
+		synctest.Wait()
+	}
+	return g
 }
