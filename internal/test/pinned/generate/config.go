@@ -95,6 +95,10 @@ func (w *world) jobs() []*saltpeter.Job {
 			*a = changed
 		}
 	}
+	if a.Schedule.Written == "" && w.hasSince(fsm.CodeRules8, "list of schedules", 20) {
+		a.Schedule.Min = "0-29"
+		a.Schedule.More = pick(w, "* 30-59 * * * * *", "* 30-44 * * * * *\n* 45-59 * * * * *")
+	}
 	jobs := []*saltpeter.Job{a}
 
 	if w.has("after", 45) {

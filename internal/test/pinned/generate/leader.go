@@ -59,6 +59,9 @@ func (w *world) tick(job string) {
 		if w.maxCode >= fsm.CodeRules3 && w.chance(15) {
 			earlier.Skip = saltpeter.SkipChanged
 		}
+		if w.hasSince(fsm.CodeRules8, "recoveries", 50) && w.chance(40) {
+			earlier.Skip = saltpeter.SkipRecovered
+		}
 		earlier.Last, earlier.Count = earlier.Tick+1, 2
 		claims = pick(w, []saltpeter.Claim{earlier}, []saltpeter.Claim{earlier, claim})
 	}
@@ -112,11 +115,25 @@ func (w *world) advanceRun(num uint64) {
 		})
 		w.apply(end)
 	case !w.canLaunch(r):
+	case w.hasSince(fsm.CodeRules8, "held machines", 40) && w.chance(30):
+		w.endWaitingMachine(num)
 	case job.UseWrapper:
 		w.apply(&fsm.LaunchBatch{Run: num, Batch: len(r.Batches)})
 	default:
 		w.apply(&fsm.ExecuteBatch{Run: num, Batch: len(r.Batches)})
 	}
+}
+
+// endWaitingMachine ends one of the run's machines without launching it, as the leader does with a held machine.
+func (w *world) endWaitingMachine(num uint64) {
+	var waiting []saltpeter.Target
+	w.store.View().TargetsOf(num, 0, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.Waiting {
+			waiting = append(waiting, t)
+		}
+		return true
+	})
+	w.apply(endTarget(pick(w, waiting...), pick(w, saltpeter.NotStarted, saltpeter.Unreachable)))
 }
 
 func (w *world) setTargets(r *saltpeter.Run, job *saltpeter.Job) {
@@ -183,7 +200,11 @@ func (w *world) advanceMachine() {
 		return
 	}
 
-	switch t := pick(w, open...); {
+	t := pick(w, open...)
+	if w.hasSince(fsm.CodeRules8, "stopped rollouts", 50) && w.chance(12) {
+		w.stopRollout(t.Ref.Run)
+	}
+	switch {
 	case t.Reboot != nil:
 		w.advanceReboot(t)
 	case t.State == saltpeter.Launched:

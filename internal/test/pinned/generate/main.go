@@ -5,8 +5,10 @@
 package main
 
 import (
+	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/hashicorp/raft"
@@ -21,8 +23,8 @@ import (
 
 func main() {
 	version := must(strconv.Atoi(os.Args[1]))
-	// Later versions have more features to combine.
-	logs := make([]pinned.Log, 60+30*version)
+	// Later versions have more features to combine. The limit keeps the files small and the test fast.
+	logs := make([]pinned.Log, min(60+30*version, 270))
 	for i := range logs {
 		logs[i].Entries = generateLog(version, i)
 	}
@@ -46,7 +48,7 @@ type world struct {
 func generateLog(version, seed int) [][]byte {
 	w := &world{
 		random:   rand.New(rand.NewPCG(uint64(version), uint64(seed))),
-		store:    fsm.New(fsm.Options{FS: crashfs.New(1), Dir: "/d"}),
+		store:    newStore(),
 		now:      1795392000_000,
 		features: make(map[string]bool),
 	}
@@ -58,7 +60,7 @@ func generateLog(version, seed int) [][]byte {
 	w.apply(&fsm.InitCluster{ClusterID: "c"})
 	w.configure()
 
-	for length := 70 + 20*version; len(w.entries) < length; {
+	for length := min(70+20*version, 210); len(w.entries) < length; {
 		if active < version && len(w.entries) > length/2 {
 			active = version
 			w.activateRules(active)
@@ -69,6 +71,21 @@ func generateLog(version, seed int) [][]byte {
 		w.exceedLimits()
 	}
 	return w.entries
+}
+
+func newStore() *fsm.Store { return fsm.New(fsm.Options{FS: crashfs.New(1), Dir: "/d"}) }
+
+// fork returns a copy of the cluster. Its further entries are not part of w's log.
+func (w *world) fork() *world {
+	forked := *w
+	forked.store = newStore()
+	forked.entries = slices.Clone(w.entries)
+	forked.features = maps.Clone(w.features)
+	forked.requests = slices.Clone(w.requests)
+	for i, data := range w.entries {
+		forked.store.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Data: data})
+	}
+	return &forked
 }
 
 func (w *world) activateRules(version int) {
@@ -85,8 +102,6 @@ func (w *world) activateRules(version int) {
 }
 
 // hasSince is like has, for a feature that needs the given rules.
-//
-//nolint:unparam // the features of the next released rules pass theirs
 func (w *world) hasSince(rules fsm.Code, feature string, percent int) bool {
 	return w.maxCode >= rules && w.has(feature, percent)
 }

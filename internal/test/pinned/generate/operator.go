@@ -32,6 +32,8 @@ func (w *world) operate() {
 	case n < 82:
 	case n < 90 && w.has("restores", 15):
 		w.backUpOrRestore()
+	case n < 90 && w.hasSince(fsm.CodeRules8, "newer backups", 6):
+		w.restoreNewerBackup()
 	case n < 90:
 	case w.has("rare commands", 40):
 		w.applyRareCommand()
@@ -118,26 +120,45 @@ func (w *world) retain() {
 
 func (w *world) backUpOrRestore() {
 	if w.backup == nil {
-		var file bytes.Buffer
-		must(w.store.WriteBackup(&file, backup.Metadata{Output: w.chance(50)}))
-		_, _, err := backup.Read(&file, func(kind backup.PartKind, body []byte) error {
-			w.backup = append(w.backup, fsm.RestorePart{Part: len(w.backup), Kind: kind, Data: slices.Clone(body)})
-			return nil
-		})
-		if err != nil {
-			panic(err)
-		}
+		w.backup = w.backUp()
 		return
 	}
+	w.restore(w.backup)
+	w.backup = nil
+}
 
+// restoreNewerBackup restores a backup of a copy of the cluster that has run for longer.
+func (w *world) restoreNewerBackup() {
+	ahead := w.fork()
+	ahead.features["newer backups"] = false
+	for range pick(w, 5, 20, 40) {
+		ahead.step()
+	}
+	w.now = ahead.now
+	w.restore(ahead.backUp())
+}
+
+func (w *world) backUp() (parts []fsm.RestorePart) {
+	var file bytes.Buffer
+	must(w.store.WriteBackup(&file, backup.Metadata{Output: w.chance(50)}))
+	_, _, err := backup.Read(&file, func(kind backup.PartKind, body []byte) error {
+		parts = append(parts, fsm.RestorePart{Part: len(parts), Kind: kind, Data: slices.Clone(body)})
+		return nil
+	})
+	if err != nil {
+		panic(err)
+	}
+	return parts
+}
+
+func (w *world) restore(parts []fsm.RestorePart) {
 	id := w.newID()
-	for _, part := range w.backup {
+	for _, part := range parts {
 		part.ID = id
 		w.apply(&part)
 	}
-	w.apply(&fsm.Restore{ID: id, Parts: len(w.backup)})
+	w.apply(&fsm.Restore{ID: id, Parts: len(parts)})
 	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
-	w.backup = nil
 }
 
 func (w *world) applyRareCommand() {
@@ -153,6 +174,11 @@ func (w *world) applyRareCommand() {
 	}
 	if w.maxCode >= fsm.CodeRules7 && w.chance(50) {
 		alerts[1].Channels = []string{"pager"}
+	}
+	var host string
+	if w.maxCode >= fsm.CodeRules8 && w.chance(70) {
+		alerts[1].Sources = pick(w, []string{"check=disk"}, []string{"check=disk", "node=n"})
+		host = pick(w, "h1", "h2")
 	}
 	lost := []fsm.LostSegment{{No: 900, Last: 900}}
 
@@ -173,7 +199,7 @@ func (w *world) applyRareCommand() {
 		[]fsm.Command{&fsm.PullMarks{To: w.now/1000 - 20}},
 		[]fsm.Command{&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: saltpeter.Digest{pick[byte](w, 1, 2)}}},
 		[]fsm.Command{pick[fsm.Command](w,
-			&fsm.SetNode{Node: fsm.NodeRecord{ID: "n", Name: "n", Version: pick(w, "1", "2")}},
+			&fsm.SetNode{Node: fsm.NodeRecord{ID: "n", Name: "n", Version: pick(w, "1", "2"), Host: host}},
 			&fsm.ForgetNode{ID: "n"},
 			&fsm.SetLaunchKey{Key: pick(w, "k1", "k2")},
 			&fsm.MoveReader{Reader: saltpeter.FeedReader{Name: "notify:ops", Next: w.store.View().NextEventSeq()}},

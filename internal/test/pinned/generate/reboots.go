@@ -14,6 +14,10 @@ func addReboot(w *world, j *saltpeter.Job) {
 	}
 	j.Batch.Size = pick(w, 1, 2)
 	j.StopAfter.Machines = pick(w, 1, 2)
+	if w.hasSince(fsm.CodeRules8, "rollouts on some machines", 30) {
+		j.NumberOfTargets = pick(w, 1, 2)
+		j.CatchUp = 0
+	}
 	j.UseWrapper = true
 	j.AllowOverlap = false
 	j.Overlap = ""
@@ -24,7 +28,13 @@ func addReboot(w *world, j *saltpeter.Job) {
 
 // advanceReboot lets a machine ask for the next step of its reboot, report on a step, or fall silent.
 func (w *world) advanceReboot(t saltpeter.Target) {
+	awaitsReboot := t.Reboot.Step == saltpeter.StepReboot && t.Reboot.State == saltpeter.Waiting
 	switch {
+	case awaitsReboot && w.hasSince(fsm.CodeRules8, "interrupted commands", 40) && w.chance(50):
+		w.interruptCommand(t)
+	case t.Reboot.Step >= saltpeter.StepBoot && w.hasSince(fsm.CodeRules8, "late maintenance", 40) && w.chance(50):
+		w.stopRollout(t.Ref.Run)
+		w.requestStep(t)
 	case w.chance(8):
 		end := saltpeter.TargetEnd{
 			Target: t.Ref.Target, From: t.State, State: pick(w, saltpeter.Lost, saltpeter.Failed), Text: "silent",
@@ -40,6 +50,41 @@ func (w *world) advanceReboot(t saltpeter.Target) {
 	default:
 		w.finishStep(t)
 	}
+}
+
+// interruptCommand starts job "d" on the target's machine, asks for the reboot, and then lets that job's command end.
+func (w *world) interruptCommand(rebooting saltpeter.Target) {
+	request := saltpeter.StartRequest{Job: "d", Key: w.newID(), Machines: []string{rebooting.Machine}}
+	started, _ := w.apply(&fsm.StartRun{Request: request}).(fsm.RunStarted)
+	w.advanceRun(started.Run) // sets the targets
+	w.advanceRun(started.Run) // launches them
+
+	w.store.View().TargetsOf(started.Run, 0, func(t saltpeter.Target) bool {
+		t.Nonce = saltpeter.Nonce{1}
+		wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
+		ask := &fsm.StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
+		w.apply(ask, report(t, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+		w.requestStep(rebooting)
+		w.apply(report(t, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: pick(w, 0, 143, 143)}))
+		return true
+	})
+}
+
+// stopRollout begins maintenance that covers the run's job, if that job reboots machines.
+func (w *world) stopRollout(num uint64) {
+	r, _ := w.store.View().Run(num)
+	if job, _ := w.store.View().Definition(r.Digest); job.Reboot == nil {
+		return
+	}
+	window := pick(w,
+		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job},
+		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job},
+		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job, Pause: true},
+		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"},
+	)
+	window.UntilMillis = w.now + pick[int64](w, 5000, 15_000)
+	w.now += 100
+	w.applyAsUser(&fsm.SetWindow{Window: window})
 }
 
 func (w *world) requestStep(t saltpeter.Target) {
