@@ -8,7 +8,7 @@ import (
 )
 
 // lastRelease is the commit that the upgrade begins at.
-const lastRelease = "19fe39c"
+const lastRelease = "3ee0a09"
 
 // The job prints output that can't be compressed much, and keeps a copy on the machine.
 const noisyJob = `
