@@ -115,8 +115,8 @@ type WrapperlessResult struct {
 type ResolvedMachine struct {
 	Machine string
 	Up      bool
-	// Hold, if set, says why the machine stays in the job but must run nothing. It then ends as unreachable if it
-	// IsSilent, and otherwise as not started.
-	Hold     string
+	// Deprecated: Hold is ignored. A launcher omits the machines that must run nothing.
+	Hold string
+	// Deprecated: IsSilent is ignored.
 	IsSilent bool
 }

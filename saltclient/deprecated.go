@@ -152,3 +152,8 @@ type Remote = RemoteMaster
 //
 // Deprecated: Use [TargetExpression].
 type Expression = TargetExpression
+
+// MayHold returns false, because no machine is held any more.
+//
+// Deprecated: Don't call it.
+func (m *Masters) MayHold(*saltpeter.Job) bool { return false }

@@ -10,7 +10,8 @@ import (
 )
 
 // With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
-// Salt does not report which one. So a machine's preferred master is the one through which it last answered a ping.
+// Salt does not report which one. So a machine's preferred master is the one through which it last answered a ping,
+// or started a wrapper.
 
 const (
 	// maxTrackedLaunches is how many launches a launchRoutingHistory remembers.
@@ -27,9 +28,15 @@ type launchRoutingHistory struct {
 	launches         map[saltpeter.LaunchID]*launchRecord
 	order            []saltpeter.LaunchID // keys of launches, oldest first
 	preferredMasters map[string]string    // machine → name of the master that it listens to
+	lastRoutes       map[string]route     // machine → how its last launch was sent
 	lastSeen         map[string]time.Time // machine → when a wrapper last connected from it
 	lastReply        map[string]time.Time // machine → when it last answered a ping
 	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when it responds again
+}
+
+type route struct {
+	launch saltpeter.LaunchID
+	master string
 }
 
 // launchRecord records how one launch was published.
@@ -43,6 +50,7 @@ func newLaunchHistory() launchRoutingHistory {
 	return launchRoutingHistory{
 		launches:         make(map[saltpeter.LaunchID]*launchRecord),
 		preferredMasters: make(map[string]string),
+		lastRoutes:       make(map[string]route),
 		lastSeen:         make(map[string]time.Time),
 		lastReply:        make(map[string]time.Time),
 		missedPing:       make(map[string]time.Time),
@@ -62,10 +70,17 @@ func (h *launchRoutingHistory) mastersAndBundleIDs(
 	return nil, nil
 }
 
-// recordPublish records that a Salt master sent a launch.
-func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string) {
+// recordPublish records that a Salt master sent a launch, which starts wrappers on the given machines.
+func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string, machines ...string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if len(h.lastRoutes) >= maxTrackedMachines {
+		clear(h.lastRoutes)
+	}
+	for _, machine := range machines {
+		h.lastRoutes[machine] = route{id, master}
+	}
+
 	record := h.getOrAddLaunch(id)
 	if !slices.Contains(record.masters, master) {
 		record.masters = append(record.masters, master)
@@ -80,12 +95,6 @@ func (h *launchRoutingHistory) recordAttempt(launch *saltpeter.Launch) (isRepeat
 	isRepeat = len(record.masters) > 0 && !launch.IsFirstAttempt
 	record.isRepeated = record.isRepeated || isRepeat
 	return isRepeat
-}
-
-func (h *launchRoutingHistory) wasRepeated(id saltpeter.LaunchID) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.launches[id] != nil && h.launches[id].isRepeated
 }
 
 // recordLaunchInBundle records that a launch was published together with others, as one Salt job with the ID bundleID.
@@ -112,10 +121,15 @@ func (h *launchRoutingHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchReco
 	return record
 }
 
-// recordWrapperConnected records that a wrapper connected from the given machine.
-func (h *launchRoutingHistory) recordWrapperConnected(machine string) {
+// recordWrapperConnected records that a wrapper connected from the given machine. It reports whether the launch was
+// repeated, so that any master may have reached the machine.
+func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) (wasRepeated bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	wasRepeated = h.launches[id] != nil && h.launches[id].isRepeated
+	if last, ok := h.lastRoutes[machine]; ok && last.launch == id && !wasRepeated {
+		h.setPreferredMaster(machine, last.master)
+	}
 
 	// Clear a full map only for a new machine. Otherwise, a fleet of exactly this size would clear it every time.
 	_, known := h.lastSeen[machine]
@@ -124,6 +138,7 @@ func (h *launchRoutingHistory) recordWrapperConnected(machine string) {
 	}
 	h.lastSeen[machine] = time.Now()
 	delete(h.missedPing, machine)
+	return wasRepeated
 }
 
 // recordPingReply records that a machine has answered through a master.
@@ -132,6 +147,11 @@ func (h *launchRoutingHistory) recordPingReply(machine, master string) {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.setPreferredMaster(machine, master)
+}
+
+// setPreferredMaster requires h.mu.
+func (h *launchRoutingHistory) setPreferredMaster(machine, master string) {
 	if h.preferredMasters[machine] == "" && len(h.preferredMasters) >= maxTrackedMachines {
 		clear(h.preferredMasters)
 	}
@@ -166,12 +186,10 @@ func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
 	}
 }
 
-func (h *launchRoutingHistory) forgetMissedPingBefore(machine string, cutoff time.Time) {
+func (h *launchRoutingHistory) forgetMissedPing(machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.missedPing[machine].Before(cutoff) {
-		delete(h.missedPing, machine)
-	}
+	delete(h.missedPing, machine)
 }
 
 // missedPingSince reports whether the machine missed a ping after the cutoff time, and has not answered one since.

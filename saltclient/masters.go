@@ -240,13 +240,6 @@ func (m *Masters) Resolve(
 		neededCount = needAllMachines
 	}
 
-	isHeld := func(id string) bool { return found.facts[id].decide() == held }
-	if neededCount != needAllMachines { // a held machine is picked only if there are too few others
-		heldMachines := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return !isHeld(id) })
-		spare := max(len(machines)-neededCount, 0)
-		machines = machinesExcept(machines, heldMachines[:min(spare, len(heldMachines))])
-	}
-
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
 		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, neededCount)
@@ -264,10 +257,6 @@ func (m *Masters) Resolve(
 	resolved := make([]saltpeter.ResolvedMachine, len(machines))
 	for i, id := range machines {
 		resolved[i] = saltpeter.ResolvedMachine{Machine: id, Up: up[id]}
-		if f := found.facts[id]; isHeld(id) {
-			resolved[i].Hold = f.describeConflict(id)
-			resolved[i].IsSilent = f.minion == unknown
-		}
 	}
 	return resolved, nil
 }

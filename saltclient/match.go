@@ -113,7 +113,8 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	if hasNodegroup(e.minionDataMatchTerms()) && len(merged.answers) > 0 {
 		terms := merged.commonExpansion()
 		disagrees := func(r masterReply[MatchResult]) bool { return r.conn.expandsDifferently(key, terms) }
-		if slices.ContainsFunc(failures, disagrees) {
+		// If the masters have agreed so far, a missing one has merely not been asked since a redefinition.
+		if agreed, _ := m.expansions.lookup(key); agreed == nil && slices.ContainsFunc(failures, disagrees) {
 			terms = nil
 		}
 		m.expansions.store(key, terms)

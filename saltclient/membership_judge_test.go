@@ -18,21 +18,26 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// The judge knows each machine's true role and every copy of it, but not how the leader decides. A copy is "db", "web",
-// "broken" or "lost". The job wants the role db.
+// The judge plays what operators and faults do to two masters and their minions. It never sets a copy of a role itself:
+// the fake ages the copies as Salt does. After each run, it compares the run with those copies. A copy says "db", "web",
+// "broken" or "lost", and the job wants the role db.
+
+// alwaysWanted is a machine that some of the targets select by its ID.
+const alwaysWanted = "x0"
+
+var judgedMasters = []string{"0", "1"}
 
 type judgedMachine struct {
-	name, role, own string
-	cached          [2]string // by master
-	isDown, hasKey  bool
-	inMaintenance   bool
-	hasBeenRefused  bool
-	calmRuns        int // since it or the masters last changed
+	*salttest.Minion
+	name string
+	role string // in the grains file or the pillar's sources
+
+	isPillarBroken bool // its sources don't render
+	inMaintenance  bool
+	wasUnreachable bool // a run has reported that since the machine was last up
+	hasBeenRefused bool // its minion has said no, and it has not run since
+	calmRuns       int  // since it or the masters last changed
 }
-
-func (m *judgedMachine) refresh() { m.own, m.cached = m.role, [2]string{m.role, m.role} }
-
-func (m *judgedMachine) isCachedAs(role string) bool { return slices.Contains(m.cached[:], role) }
 
 type judgedSite struct {
 	*site
@@ -42,34 +47,26 @@ type judgedSite struct {
 	machines   []*judgedMachine
 	stopLeader context.CancelFunc
 	history    []string
-	isDead     [2]bool // by master, during the next match
+
+	usesFailover  bool   // minions use one master at a time, instead of both
+	deadMaster    string // or ""
+	doLookupsFail bool   // during the next match
 }
 
-// alwaysWanted is a machine that some of the targets select by its ID.
-const alwaysWanted = "x0"
+// judgedRun is what a run did.
+type judgedRun struct {
+	machines []string // without the unmatched ones
+	ran      map[string]int
+}
 
 func TestJobsHaveTheRightMachines(t *testing.T) {
 	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("TARGET_SEEDS"), "300"), 10, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for seed := uint64(0); seed < seeds && !t.Failed(); seed++ {
-		synctest.Test(t, func(t *testing.T) {
-			s := newJudgedSite(t, seed)
-			for range 12 {
-				s.runAndJudge(s.disturb())
-			}
-
-			for _, m := range s.machines {
-				m.isDown = false
-				m.calmRuns = 0
-				m.refresh()
-			}
-			s.runAndJudge(false)
-			s.runAndJudge(false)
-			for _, m := range s.machines {
-				s.check(m, slices.Contains(s.members, m.name) == (m.hasKey && s.wants(m, m.role)), "after the recovery")
-			}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { newJudgedSite(t, seed).play() })
 		})
 	}
 }
@@ -77,6 +74,7 @@ func TestJobsHaveTheRightMachines(t *testing.T) {
 func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
 	s := &judgedSite{site: &site{Fleet: salttest.NewFleet(), t: t}, rng: rand.New(rand.NewPCG(seed, 0))}
 	s.OmitsUncached = s.rng.IntN(2) == 0
+	s.usesFailover = s.rng.IntN(2) == 0
 	s.masters = []saltclient.Master{s.NewMaster("0"), s.NewMaster("1")}
 	targets := []string{"G@role:db", "I@role:db", "not G@role:web", "not I@role:web", "I@role:db or x*"}[s.rng.IntN(5)]
 	s.usesPillar = strings.Contains(targets, "I@")
@@ -86,24 +84,62 @@ func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
 		s.job.TargetType = "nodegroup"
 		s.job.Targets = []string{"group"}
 	}
-	s.history = []string{fmt.Sprint("seed ", seed, ": ", s.job.TargetType, " ", targets)}
+	s.note("%s %s, failover: %t", s.job.TargetType, targets, s.usesFailover)
 
 	names := []string{"m0", "m1", "m2"}
 	if strings.HasSuffix(targets, "x*") {
 		names[2] = alwaysWanted
 	}
 	for _, name := range names {
-		m := &judgedMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)], hasKey: true}
-		m.refresh()
-		if s.rng.IntN(8) == 0 { // it has been off since the masters were set up
-			m.isDown = true
-			m.cached = [2]string{"lost", "lost"}
-		}
-		s.machines = append(s.machines, m)
+		s.addMachine(name)
 	}
 	s.stopLeader = func() {}
 	s.electLeader()
 	return s
+}
+
+func (s *judgedSite) addMachine(name string) {
+	m := &judgedMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)]}
+	s.UpdateMinion(name, func(minion *salttest.Minion) {
+		m.Minion = minion
+		m.Down = true
+		m.UncachedOn = slices.Clone(judgedMasters)
+		if isDeadKey := s.rng.IntN(8) == 0; !isDeadKey {
+			s.boot(m)
+		}
+	})
+	s.machines = append(s.machines, m)
+}
+
+func (s *judgedSite) play() {
+	for range 12 {
+		for range s.rng.IntN(4) {
+			s.disturb()
+		}
+		s.runAndJudge()
+	}
+
+	s.reviveMaster()
+	for _, m := range s.machines {
+		m.isPillarBroken = false
+		m.calmRuns = 0
+		s.UpdateMinion(m.name, func(*salttest.Minion) {
+			s.boot(m)
+			for _, master := range judgedMasters {
+				m.CompilePillar(master, m.sources())
+			}
+		})
+	}
+	s.runAndJudge()
+	s.runAndJudge()
+	for _, m := range s.machines {
+		isWanted := !m.NoKey && (m.role == "db" || m.name == alwaysWanted)
+		s.check(m, slices.Contains(s.members, m.name) == isWanted, "it is wrong after the recovery")
+	}
+}
+
+func (s *judgedSite) note(format string, args ...any) {
+	s.history = append(s.history, fmt.Sprintf(format, args...))
 }
 
 func (s *judgedSite) electLeader() {
@@ -114,166 +150,306 @@ func (s *judgedSite) electLeader() {
 	go s.Run(ctx)
 }
 
-func (s *judgedSite) wants(m *judgedMachine, role string) bool {
-	return role == "db" || m.name == alwaysWanted
+func (s *judgedSite) fakeMaster(name string) *salttest.FakeMaster {
+	return s.masters[slices.Index(judgedMasters, name)].(*salttest.FakeMaster)
 }
 
-// disturb makes a few random changes, and reports whether lookups fail.
-func (s *judgedSite) disturb() (doLookupsFail bool) {
-	for range s.rng.IntN(4) {
-		m, master := s.machines[s.rng.IntN(len(s.machines))], s.rng.IntN(2)
+// sources returns the data that Salt would load now.
+func (m *judgedMachine) sources() salttest.Data {
+	data := salttest.Data{Grains: map[string]string{"role": m.role}, Pillar: map[string]string{"role": m.role}}
+	if m.isPillarBroken {
+		data.Pillar = map[string]string{"_errors": "failed to render"}
+	}
+	return data
+}
+
+func (s *judgedSite) livingMasters() []string {
+	return slices.DeleteFunc(slices.Clone(judgedMasters), func(name string) bool { return name == s.deadMaster })
+}
+
+// mastersOf returns the masters that the minion uses, or has used last if it is off.
+func (s *judgedSite) mastersOf(m *judgedMachine) []string {
+	if s.usesFailover {
+		return m.Masters
+	}
+	return s.livingMasters()
+}
+
+func (s *judgedSite) pick(names []string) string { return names[s.rng.IntN(len(names))] }
+
+func (s *judgedSite) boot(m *judgedMachine) {
+	m.Down = false
+	m.wasUnreachable = false
+	if s.usesFailover {
+		m.Masters = []string{s.pick(s.livingMasters())}
+	}
+	s.refresh(m)
+	if !s.usesFailover && s.deadMaster != "" { // it will load that pillar when it first connects
+		delete(m.PillarFrom, s.deadMaster)
+		m.Pillar = m.sources().Pillar
+	}
+}
+
+func (s *judgedSite) refresh(m *judgedMachine) {
+	for _, master := range s.mastersOf(m) {
+		m.Refresh(master, m.sources())
+	}
+}
+
+func (s *judgedSite) killMaster(name string) {
+	s.reviveMaster()
+	s.deadMaster = name
+	s.fakeMaster(name).InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
+	for _, m := range s.machines {
+		if s.usesFailover && !m.Down {
+			s.UpdateMinion(m.name, func(*salttest.Minion) { m.FailOver(s.livingMasters()[0]) })
+		}
+	}
+}
+
+func (s *judgedSite) reviveMaster() {
+	if s.deadMaster != "" {
+		s.fakeMaster(s.deadMaster).ClearFaults()
+		s.deadMaster = ""
+		time.Sleep(15 * time.Second) // until its next health check
+	}
+}
+
+// disturb makes one random change.
+func (s *judgedSite) disturb() {
+	master := s.pick(judgedMasters)
+	switch choice := s.rng.IntN(20); {
+	case choice == 0:
+		s.note("new leader")
+		s.electLeader()
+	case choice == 1:
+		s.note("master %s dies", master)
+		s.killMaster(master)
+	case choice == 2:
+		s.note("master %s dies with the leader", master)
+		s.killMaster(master)
+		s.electLeader()
+	case choice < 6:
+		s.note("all masters are up")
+		s.reviveMaster()
+	case choice == 6 && s.deadMaster == "":
+		s.note("lookups on %s fail", master)
+		s.doLookupsFail = true
+		lookups := []string{"resolve", "standings"}
+		s.fakeMaster(master).InjectFault(salttest.Fault{Ops: lookups[:1], Calls: 1 + s.rng.IntN(2)}) // these succeed
+		s.fakeMaster(master).InjectFault(salttest.Fault{Ops: lookups[s.rng.IntN(2):], Err: saltclient.ErrUnreachable})
+	case choice == 7 && s.membersBeforeEdit == nil:
+		s.note("the targets are reworded")
+		s.membersBeforeEdit = s.members
+		s.members = nil
+	default:
+		m := s.machines[s.rng.IntN(len(s.machines))]
 		m.calmRuns = 0
-		switch choice := s.rng.IntN(16); {
-		case choice < 2:
-			m.role = map[string]string{"db": "web", "web": "db"}[m.role]
-			m.cached[master] = m.role // as after a highstate
-		case choice < 4 && !m.isDown:
-			m.refresh()
-		case choice == 4:
-			m.cached = [2]string{"web", "web"} // as after rendering another environment
-		case choice == 5:
-			m.cached[master] = "lost"
-		case choice == 6:
-			m.cached = [2]string{"lost", "lost"}
-		case choice == 7 && s.usesPillar:
-			m.cached[master] = "broken"
-		case choice == 8 && s.usesPillar:
-			m.own = "broken"
-		case choice == 9:
-			m.isDown = !m.isDown
-		case choice == 10 && m != s.machines[0]: // a master without any key counts as down
-			m.hasKey = !m.hasKey
-		case choice == 11:
-			m.inMaintenance = !m.inMaintenance
-		case choice == 12:
-			s.electLeader()
-		case choice == 13:
-			doLookupsFail = true
-			failing := s.masters[master].(*salttest.FakeMaster)
-			lookups := []string{"resolve", "standings"}
-			failing.InjectFault(salttest.Fault{Ops: lookups[:1], Calls: 1 + s.rng.IntN(2)}) // these succeed
-			failing.InjectFault(salttest.Fault{Ops: lookups[s.rng.IntN(2):], Err: saltclient.ErrUnreachable})
-		case choice == 15: // the leader's host dies, and its master with it
-			doLookupsFail = true
-			s.isDead[master] = true
-			s.electLeader()
-			s.masters[master].(*salttest.FakeMaster).InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
-		case choice == 14 && s.membersBeforeEdit == nil: // the targets are reworded
-			s.membersBeforeEdit = s.members
-			s.members = nil
-		}
+		s.UpdateMinion(m.name, func(*salttest.Minion) { s.note("%s: %s", m.name, s.disturbMachine(m, master)) })
+		return
 	}
-	return doLookupsFail
+	for _, m := range s.machines {
+		m.calmRuns = 0
+	}
 }
 
-func (s *judgedSite) applyToFleet(m *judgedMachine) {
-	dataOf := func(role string) salttest.Data {
-		data := map[string]string{"role": role}
-		if role == "broken" {
-			data = map[string]string{"_errors": "failed to render"}
-		}
-		return salttest.Data{Grains: data, Pillar: data}
+// disturbMachine makes one random change to a machine, and describes it.
+func (s *judgedSite) disturbMachine(m *judgedMachine, master string) string {
+	choice := s.rng.IntN(14)
+	if choice < 4 {
+		m.role = map[string]string{"db": "web", "web": "db"}[m.role]
 	}
-	s.UpdateMinion(m.name, func(minion *salttest.Minion) {
-		own := dataOf(m.own)
-		minion.Grains, minion.Pillar, minion.Down, minion.NoKey = own.Grains, own.Pillar, m.isDown, !m.hasKey
-		minion.CachedOn, minion.UncachedOn = map[string]salttest.Data{}, nil
-		for master, role := range m.cached {
-			minion.CachedOn[fmt.Sprint(master)] = dataOf(role)
-			if role == "lost" {
-				minion.UncachedOn = append(minion.UncachedOn, fmt.Sprint(master))
+	canLoad := !m.Down && !m.NoKey
+	switch {
+	case (choice < 2 || choice == 4) && canLoad:
+		s.refresh(m)
+		return "refreshes as " + m.role
+	case (choice == 2 || choice == 5) && canLoad:
+		master = s.pick(s.mastersOf(m))
+		m.CompilePillar(master, m.sources())
+		return "a highstate as " + m.role + " through " + master
+	case choice == 6 || choice == 7:
+		m.LoseCache(master)
+		return "its copy on " + master + " is lost"
+	case choice == 8 && s.usesPillar:
+		m.isPillarBroken = !m.isPillarBroken
+		return fmt.Sprint("its pillar is broken: ", m.isPillarBroken)
+	case (choice == 9 || choice == 10) && !m.Down:
+		m.Down = true
+		return "is switched off"
+	case choice == 9 || choice == 10:
+		s.boot(m)
+		return "boots"
+	case choice == 11 && m != s.machines[0]: // a master without any key counts as down
+		m.NoKey = !m.NoKey
+		return fmt.Sprint("its key is deleted: ", m.NoKey)
+	case choice == 12:
+		m.inMaintenance = !m.inMaintenance
+		return fmt.Sprint("maintenance: ", m.inMaintenance)
+	case choice == 13 && s.usesFailover && canLoad:
+		m.FailOver(s.pick(s.livingMasters()))
+		return "fails over to " + m.Masters[0]
+	}
+	return "its sources say " + m.role
+}
+
+// run does what the scheduler would: it publishes, repeats that for silent machines, and then pings them.
+func (s *judgedSite) run() (judgedRun, error) {
+	ctx := s.t.Context()
+	found, err := s.Resolve(ctx, *s.job, nil, false)
+	for _, master := range s.livingMasters() {
+		s.fakeMaster(master).ClearFaults()
+	}
+	var run judgedRun
+	id := s.nextID(nil)
+	var silent []string
+	for _, f := range found {
+		run.machines = append(run.machines, f.Machine)
+		if !slices.ContainsFunc(s.machines, func(m *judgedMachine) bool { return m.name == f.Machine && m.inMaintenance }) {
+			silent = append(silent, f.Machine)
+		}
+	}
+
+	for attempt := 0; attempt < 4 && len(silent) > 0; attempt++ {
+		s.Publish(ctx, &saltpeter.Launch{ID: id, Machines: silent, IsFirstAttempt: attempt == 0}, s.job, time.Minute)
+		for _, refusal := range s.Refused(ctx, id, silent) {
+			isRefused := func(name string) bool { return name == refusal.Machine }
+			silent = slices.DeleteFunc(silent, isRefused)
+			if refusal.Unmatched {
+				run.machines = slices.DeleteFunc(run.machines, isRefused)
 			}
 		}
-	})
-}
-
-// run does what the scheduler would. It returns the run's machines except the unmatched ones, and where it ran.
-func (s *judgedSite) run() (machines []string, ran map[string]int, err error) {
-	found, err := s.Resolve(s.t.Context(), *s.job, nil, false)
-	for _, master := range s.masters {
-		master.(*salttest.FakeMaster).ClearFaults()
-	}
-	launch := &saltpeter.Launch{ID: s.nextID(nil)}
-	for _, f := range found {
-		machines = append(machines, f.Machine)
-		isSkipped := func(m *judgedMachine) bool { return m.name == f.Machine && m.inMaintenance }
-		if f.Hold == "" && !slices.ContainsFunc(s.machines, isSkipped) {
-			launch.Machines = append(launch.Machines, f.Machine)
+		run.ran = s.Executions(id)
+		for _, name := range silent {
+			if run.ran[name] > 0 {
+				s.WrapperConnected(id, name)
+			}
 		}
+		silent = slices.DeleteFunc(silent, func(name string) bool { return run.ran[name] > 0 })
+		time.Sleep(5 * time.Second)
 	}
-	s.Publish(s.t.Context(), launch, s.job, time.Minute)
-	for _, refusal := range s.Refused(s.t.Context(), launch.ID, launch.Machines) {
-		machines = slices.DeleteFunc(machines,
-			func(id string) bool { return refusal.Unmatched && id == refusal.Machine })
+	if len(silent) > 0 {
+		s.Ping(ctx, silent)
 	}
-	return machines, s.Executions(launch.ID), err
+	return run, err
 }
 
-func (s *judgedSite) runAndJudge(doLookupsFail bool) {
+func (s *judgedSite) runAndJudge() {
 	s.otherJobsMembers = nil
 	for _, m := range s.machines {
-		s.applyToFleet(m)
-		if m.hasKey { // another job with the same targets has every machine
+		if !m.NoKey { // another job with the same targets has every machine
 			s.otherJobsMembers = append(s.otherJobsMembers, m.name)
 		}
-		if m.hasKey && !m.isDown && s.rng.IntN(2) == 0 { // it has just run some other job
-			s.WrapperConnected(0, m.name)
-		}
-		s.history = append(s.history, fmt.Sprintf("%+v", *m))
+		s.note("  %s: caches %s, own copies %s, masters %s, off: %t",
+			m.name, s.cachedRoles(m, judgedMasters), s.ownRoles(m), s.mastersOf(m), m.Down)
 	}
-	machines, ran, err := s.run()
-	s.history = append(s.history, fmt.Sprint("  lookups fail: ", doLookupsFail, machines, ran, err))
+	run, err := s.run()
+	s.note("run: %+v, %v", run, err)
 
+	doAllAnswer := s.deadMaster == "" && !s.doLookupsFail
 	for _, m := range s.machines {
-		if doLookupsFail {
-			m.calmRuns = -1
-		}
-		if err == nil || !doLookupsFail {
-			s.judge(m, slices.Contains(machines, m.name), ran[m.name] > 0)
+		if err == nil || doAllAnswer {
+			s.judge(m, run, doAllAnswer)
 		}
 		m.calmRuns++
+		if !doAllAnswer {
+			m.calmRuns = 0
+		}
+		m.wasUnreachable = m.wasUnreachable || (m.Down && !m.inMaintenance && slices.Contains(run.machines, m.name))
+		m.hasBeenRefused = (m.hasBeenRefused || !isAll(s.ownRoles(m), "db")) && run.ran[m.name] == 0
 	}
-	if err == nil {
-		s.members, s.membersBeforeEdit = machines, nil
+	if len(run.machines) > 0 || err == nil {
+		s.members, s.membersBeforeEdit = run.machines, nil
 	}
-	s.isDead = [2]bool{}
+	s.doLookupsFail = false
 	time.Sleep(70 * time.Second)
 }
 
-func (s *judgedSite) judge(m *judgedMachine, isInRun, hasRun bool) {
-	// After an edit, a cache that denies the role looks like the edit's purpose, unless the minion can object.
-	canObject := m.own == "db" && !m.isDown
-	wasMemberBeforeEdit := slices.Contains(s.membersBeforeEdit, m.name)
-	wasMember := slices.Contains(s.members, m.name) || (wasMemberBeforeEdit && (canObject || !m.isCachedAs("web")))
-	canRun := m.hasKey && !m.isDown && !m.inMaintenance
-	isByID := m.name == alwaysWanted
-	hasLookups, isCalm := m.calmRuns >= 0, m.calmRuns >= 1
-	isMatched := (m.cached[0] == "db" && !s.isDead[0]) || (m.cached[1] == "db" && !s.isDead[1])
-	isDisputed := m.isCachedAs("web") && !isMatched && !isByID
-
-	if wasMember && m.hasKey && m.role == "db" && m.own != "web" {
-		s.check(m, isInRun, "a member with its role has dropped out silently")
+func (s *judgedSite) roleIn(data salttest.Data) string {
+	if s.usesPillar {
+		return cmp.Or(data.Pillar["role"], "broken")
 	}
-	if (wasMember || isInRun) && canRun && m.own == "db" && !(isDisputed && s.usesPillar) {
+	return data.Grains["role"]
+}
+
+func (s *judgedSite) cachedRoles(m *judgedMachine, masters []string) (roles []string) {
+	for _, master := range masters {
+		role := "lost"
+		if data, exists := m.CopyOn(master); exists {
+			role = s.roleIn(data)
+		}
+		roles = append(roles, role)
+	}
+	return roles
+}
+
+func (s *judgedSite) ownRoles(m *judgedMachine) (roles []string) {
+	for _, master := range s.mastersOf(m) {
+		roles = append(roles, s.roleIn(m.CopyFor(master)))
+	}
+	return roles
+}
+
+func isAll(roles []string, want string) bool {
+	return !slices.ContainsFunc(roles, func(role string) bool { return role != want })
+}
+
+func hasUnusable(roles []string) bool {
+	return slices.Contains(roles, "lost") || slices.Contains(roles, "broken")
+}
+
+func (s *judgedSite) judge(m *judgedMachine, run judgedRun, doAllAnswer bool) {
+	isInRun, hasRun := slices.Contains(run.machines, m.name), run.ran[m.name] > 0
+	isMember := slices.Contains(s.members, m.name)
+	wasInLastRun := isMember || slices.Contains(s.membersBeforeEdit, m.name)
+	canRun := !m.NoKey && !m.Down && !m.inMaintenance
+	if m.NoKey {
+		s.check(m, !hasRun && !(isInRun && doAllAnswer), "it has no key")
+		return
+	}
+	if m.name == alwaysWanted {
+		s.check(m, !doAllAnswer || (isInRun && hasRun == canRun), "its ID matches")
+		return
+	}
+
+	own, cached := s.ownRoles(m), s.cachedRoles(m, judgedMasters)
+	cachedOnItsMasters := s.cachedRoles(m, s.mastersOf(m))
+	hasRole := isAll(own, "db")
+	isRefused := slices.Contains(cached, "web") && !slices.Contains(cached, "db")
+
+	// A machine that is off can't say which master it uses. The manual lets it stay until a run has reported it, or
+	// for good if the leader last saw it on a master without its data.
+	isInDoubt := wasInLastRun && (hasUnusable(cachedOnItsMasters) || (m.Down && hasUnusable(cached)))
+	if doAllAnswer && isRefused && !isInDoubt {
+		s.check(m, !isInRun, "all usable data excludes it")
+	}
+
+	// The manual accepts that a machine leaves if its own master has a wrong copy that looks healthy.
+	isRefusedByItsMaster := s.deadMaster == "" && isRefused && slices.Contains(cachedOnItsMasters, "web")
+	mayHaveLeftWhileOff := doAllAnswer && isRefused && m.Down && (m.wasUnreachable || m.inMaintenance)
+	if isMember && hasRole && !isRefusedByItsMaster && !mayHaveLeftWhileOff {
+		s.check(m, isInRun, "it has its role, and has dropped out")
+	}
+
+	if !slices.Contains(own, "db") {
+		s.check(m, !hasRun, "it ran against its own data")
+	}
+	if isInRun && canRun && hasRole {
 		s.check(m, hasRun, "a healthy machine was skipped")
 	}
-	if !wasMember && !wasMemberBeforeEdit && m.isDown && !m.isCachedAs("db") && !isByID {
-		s.check(m, !isInRun, "a silent minion has joined without data")
-	}
-	if hasLookups && m.hasKey && m.isDown && (isByID || m.isCachedAs("db")) {
-		s.check(m, isInRun, "a machine that should run is down, and nobody is told")
-	}
-	if !s.wants(m, m.own) || (hasLookups && s.usesPillar && isDisputed && m.cached[0] == m.cached[1]) {
-		s.check(m, !hasRun, "it ran against its own data, or the pillar of all masters")
-	}
-	if hasLookups && (!m.hasKey || (canRun && m.own == "web" && !isByID)) {
+	if canRun && isAll(own, "web") {
 		s.check(m, !isInRun, "a machine that has left fails the run")
 	}
-	if isCalm && canRun && m.own == "db" && !isDisputed && !m.hasBeenRefused {
-		s.check(m, hasRun, "a machine with the role has not joined")
+	if !wasInLastRun && m.Down && !slices.Contains(cached, "db") && doAllAnswer {
+		s.check(m, !isInRun, "a silent minion has joined without data")
+	}
+	if doAllAnswer && slices.Contains(cached, "db") && (m.Down || hasRole) {
+		s.check(m, isInRun, "a master expects it, and the run doesn't")
 	}
 	// The leader can't notice a new role if the cache was filled and lost again between two runs.
-	m.hasBeenRefused = (m.hasBeenRefused || m.own != "db") && !hasRun
+	if doAllAnswer && m.calmRuns > 0 && canRun && hasRole && !isRefused && !m.hasBeenRefused {
+		s.check(m, hasRun, "a machine with the role has not joined")
+	}
 }
 
 func (s *judgedSite) check(m *judgedMachine, holds bool, fault string) {

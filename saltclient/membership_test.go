@@ -30,8 +30,6 @@ type site struct {
 	membersBeforeEdit []string
 	otherJobsMembers  []string
 	picked            []string // by the last run of a job with number_of_targets
-	unreached         []string // before the edit
-	targetsBeforeEdit string
 	lastID            atomic.Int64
 }
 
@@ -58,10 +56,7 @@ func (s *site) replaceLeader() {
 		Masters: func() []saltclient.Master { return s.masters },
 		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
 		Members: func(*saltpeter.Job) optional.Members {
-			return optional.Members{
-				Current: s.members, Former: s.membersBeforeEdit, Unreached: s.unreached,
-				FormerJob: compoundJob(s.targetsBeforeEdit), Picked: s.picked,
-			}
+			return optional.Members{Current: s.members, Former: s.membersBeforeEdit, Picked: s.picked}
 		},
 		Publication: builder.Publication,
 		QuestionID:  s.nextID,
@@ -109,16 +104,18 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 		{"excluded by its ID", "G@role:db and not db2", newcomer, salttest.Minion{UncachedOn: both}, "db1"},
 		{"included by its ID", "G@role:db or db*", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
 		{"another master has data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both[:1]}, "db1"},
-		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1], Down: true}, "db1 db2"},
+		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1]}, "db1 db2"},
 		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"newcomer without pillar", "db1 or I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"silent without pillar", "not I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar, Down: true}, "db1 web"},
 		{"new role", "G@role:db", member, salttest.Minion{}, "db1"},
+		{"new role, then switched off", "G@role:db", member, salttest.Minion{Down: true}, "db1"},
 		{"its ID no longer matches", "*1", member, salttest.Minion{Down: true}, "db1"},
 		{"key deleted", "db*", member, salttest.Minion{NoKey: true}, "db1"},
 		{"key pending", "db*", member, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1 db2"},
 		{"first key pending", "db*", newcomer, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1"},
 		{"listed by name", "L@db1,db2", member, salttest.Minion{NoKey: true}, "db1 db2"},
+		{"excluded by name", "db* and not L@db2", member, salttest.Minion{NoKey: true}, "db1"},
 	}
 	for _, test := range tests {
 		for _, version := range []int{3006, 3008} {
@@ -215,8 +212,7 @@ func TestNewLeaderExpandsNodegroupWithoutMissingMaster(t *testing.T) {
 
 func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		s.membersBeforeEdit = []string{"db1", "web"}
+		s := newSite(t, "db1")
 		s.UpdateMinion("db1", breakPillar)
 		s.UpdateMinion("db2", breakPillar)
 		for id, isDown := range map[string]bool{"web": false, "off": true} {
@@ -224,7 +220,6 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 		}
 
 		s.assertMachines("I@a:b", "db1")
-		s.assertMachines("I@a:b and not G@role:db", "")
 		kept, unchecked, _, err := s.ExplainMatch(t.Context(), compoundJob("I@a:b"))
 
 		if len(kept) != 1 || !kept[0].LacksData {
@@ -236,76 +231,37 @@ func TestMachinesThatCannotBeCheckedAreNamed(t *testing.T) {
 	})
 }
 
-func TestEditOfTargetsKeepsMachineThatCannotBeChecked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		s.membersBeforeEdit = []string{"db1", "db2", "web"}
-		for id, isDown := range map[string]bool{"db2": true, "web": false, "dead-key": true} {
-			s.UpdateMinion(id, func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, isDown })
-		}
-
-		s.assertMachines("G@role:db", "db1 db2")
-		s.assertMachines("G@role:db and not db2", "db1")
-	})
-}
-
-// The last run has reached neither db1, whose pillar is broken, nor db2, which is off and has no cached data.
-func TestEditDropsUnreachedMachineOnlyIfItMayBeRetired(t *testing.T) {
-	tests := []struct{ before, want string }{{"db*", "db1"}, {"L@db1,db2", "db1 db2"}, {"G@role:db", "db1 db2"}}
+// The last run had db1 and db2, whatever the targets were before the edit.
+func TestLastRunCountsAfterEditOnlyForRefusalInDoubt(t *testing.T) {
+	both := []string{"one", "two"}
+	oldNo := map[string]salttest.Data{"one": {}, "two": {}}
+	db := map[string]string{"role": "db"}
+	tests := []struct {
+		name, targets string
+		db2           salttest.Minion
+		isMasterDown  bool
+		want          string
+	}{
+		{"no data, says yes", "G@role:db", salttest.Minion{Grains: db, UncachedOn: both}, false, "db1 db2"},
+		{"no data, silent", "G@role:db", salttest.Minion{Grains: db, UncachedOn: both, Down: true}, false, "db1"},
+		{"refused", "G@role:db", salttest.Minion{Grains: db, CachedOn: oldNo}, false, "db1"},
+		{"refused while a master is down", "G@role:db", salttest.Minion{Grains: db, CachedOn: oldNo}, true, "db1 db2"},
+		{"excluded while a master is down", "G@role:db and not db2", salttest.Minion{Grains: db}, true, "db1"},
+		{"excluded and deleted", "db* and not db2", salttest.Minion{NoKey: true}, false, "db1"},
+		{"broken pillar", "db1 or I@a:b", salttest.Minion{Pillar: map[string]string{"_errors": "x"}}, false, "db1"},
+	}
 	for _, test := range tests {
-		t.Run(test.before, func(t *testing.T) {
+		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSite(t)
-				s.targetsBeforeEdit = test.before
 				s.membersBeforeEdit = []string{"db1", "db2"}
-				s.unreached = s.membersBeforeEdit
-				s.UpdateMinion("db1", breakPillar)
-				s.UpdateMinion("db2", func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, true })
 
-				s.assertMachines("I@a:b", test.want)
-			})
-		})
-	}
-}
-
-func TestEditKeepsMachineThatDisputesTheCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		s.membersBeforeEdit = []string{"db1", "db2", "web"}
-		s.UpdateMinion("db2", func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} })
-		s.assertMachines("G@role:db", "db1 db2")
-
-		s.UpdateMinion("db2", func(m *salttest.Minion) { m.CachedOn = nil })
-		questions := s.lastID.Load()
-		s.assertMachines("G@role:db", "db1 db2")
-
-		if s.lastID.Load() != questions {
-			t.Error("web was asked again, although it has said no")
-		}
-	})
-}
-
-// Only the master that is down knows db3 and web3.
-func TestEditKeepsMachinesOfMasterThatIsDown(t *testing.T) {
-	tests := []struct{ kind, targets, want string }{
-		{"glob", "db*", "db1 db2 db3"},
-		{"pcre", `db\d`, "db1 db2 db3"},
-		{"compound", "db* and G@role:db", "db1 db2 db3 web3"}, // web3 checks the targets before it runs anything
-	}
-	for _, test := range tests {
-		t.Run(test.kind, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := newSite(t)
-				s.membersBeforeEdit = []string{"db1", "db2", "db3", "web", "web3"}
-				s.masters[1] = deadMaster{s.masters[1]}
-				job := saltpeter.Job{TargetType: test.kind, Targets: []string{test.targets}}
-
-				found, err := s.Resolve(t.Context(), job, nil, false)
-
-				hasName := func(m saltpeter.ResolvedMachine, name string) bool { return m.Machine == name }
-				if err != nil || !slices.EqualFunc(found, strings.Fields(test.want), hasName) {
-					t.Errorf("machines = %v (%v), want %s", found, err, test.want)
+				s.UpdateMinion("db2", func(m *salttest.Minion) { *m = test.db2 })
+				if test.isMasterDown {
+					s.masters[1] = deadMaster{s.masters[1]}
 				}
+
+				s.assertMachines(test.targets, test.want)
 			})
 		})
 	}
@@ -330,37 +286,6 @@ func TestOtherJobAddsOnlyMachinesOfMissingMaster(t *testing.T) {
 	})
 }
 
-func TestEditKeepsMachineWhoseBrokenPillarRefusedAnotherJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, "db1", "web")
-		s.UpdateMinion("db2", breakPillar)
-		s.assertMachines("not I@a:b", "db1 web")
-
-		s.membersBeforeEdit = []string{"db2"}
-
-		s.assertMachines("not I@a:b", "db1 db2 web")
-	})
-}
-
-// The fake doesn't expand a nodegroup inside a compound expression, so minions can't be asked, as through salt-api.
-func TestEditToNodegroupKeepsOnlyMachinesThatMayMatch(t *testing.T) {
-	for _, version := range []int{3007, 3008} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newSite(t)
-			s.OmitsUncached = version == 3008
-			s.DefineNodegroup("databases", "G@role:db")
-			s.membersBeforeEdit = []string{"db1", "db2", "db3", "web"}
-			s.UpdateMinion("db3", func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
-			for id, isDown := range map[string]bool{"db2": true, "db3": false, "web": false, "dead-key": true} {
-				s.UpdateMinion(id, func(m *salttest.Minion) { m.UncachedOn, m.Down = []string{"one", "two"}, isDown })
-			}
-
-			// Salt 3008 sends no ping to a minion without data, so the silence of web proves nothing there.
-			s.assertMachines("N@databases", map[int]string{3007: "db1 db2 db3", 3008: "db1 db2 db3 web"}[version])
-		})
-	}
-}
-
 // The last run has picked db1 and db2. Since then, db2 has changed.
 func TestJobThatPicksTooFewFallsBackOnItsLastMachines(t *testing.T) {
 	wrongCache := func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} }
@@ -372,9 +297,8 @@ func TestJobThatPicksTooFewFallsBackOnItsLastMachines(t *testing.T) {
 		want          string
 	}{
 		{"lost cache and a busy minion", "G@role:db", 2, loseCacheWhileBusy, "db1 db2"},
-		{"wrong grains", "G@role:db", 2, wrongCache, "db1 db2"},
-		{"wrong pillar", "I@role:db", 2, wrongCache, "db1 db2 (held)"},
-		{"wrong pillar, but enough others", "I@role:db", 1, wrongCache, "db1"},
+		{"the same, but enough others", "G@role:db", 1, loseCacheWhileBusy, "db1"},
+		{"refused by the masters", "I@role:db", 2, wrongCache, "db1"},
 		{"new role", "G@role:db", 2, func(m *salttest.Minion) { m.Grains = nil }, "db1"},
 		{"key deleted", "G@role:db", 2, func(m *salttest.Minion) { m.NoKey = true }, "db1"},
 	}
@@ -414,23 +338,6 @@ func TestPickedMachineStaysWithWrongCacheAndDeadMaster(t *testing.T) {
 	})
 }
 
-func TestHeldMachinesTakeNoHealthyMachinesPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		s.picked = []string{"db1", "db2"}
-		for _, id := range []string{"db1", "db2", "db3"} {
-			s.UpdateMinion(id, func(m *salttest.Minion) { m.Pillar = map[string]string{"role": "db"} })
-		}
-		for _, id := range s.picked {
-			s.UpdateMinion(id, func(m *salttest.Minion) { m.CachedOn = map[string]salttest.Data{"one": {}, "two": {}} })
-		}
-
-		if got, want := s.describeCandidates("I@role:db", 2), "db2 (held) db3"; got != want {
-			t.Errorf("candidates = %q, want %q", got, want)
-		}
-	})
-}
-
 // describeCandidates lists the machines of which a run would pick count.
 func (s *site) describeCandidates(targets string, count int) string {
 	s.t.Helper()
@@ -444,9 +351,6 @@ func (s *site) describeCandidates(targets string, count int) string {
 	var words []string
 	for _, machine := range found {
 		words = append(words, machine.Machine)
-		if machine.Hold != "" {
-			words = append(words, "(held)")
-		}
 		if !machine.Up {
 			words = append(words, "(down)")
 		}
@@ -454,58 +358,74 @@ func (s *site) describeCandidates(targets string, count int) string {
 	return strings.Join(words, " ")
 }
 
-// db2 has given up its role and refreshed. It then takes longer to reply than a match waits for a ping.
-func TestBusyMinionLeavesWithoutFailingTheRun(t *testing.T) {
-	signsOfLife := map[string]func(*site){
-		"wrapper": func(s *site) { s.WrapperConnected(1, "db2") },
-		"ping":    func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) },
+// The master "one" refuses the member db2, and "two" lacks its data.
+func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
+	launch := func(s *site) {
+		id := s.nextID(nil)
+		s.Publish(s.t.Context(), &saltpeter.Launch{ID: id, Machines: []string{"db2"}}, compoundJob("*"), time.Minute)
+		s.WrapperConnected(id, "db2")
 	}
-	for name, showLife := range signsOfLife {
-		t.Run(name, func(t *testing.T) {
+	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) }
+	doNothing := func(*site) {}
+	const up, off = false, true
+	tests := []struct {
+		name              string
+		oldMaster, master string
+		before            func(*site)
+		isOff             bool
+		after             func(*site)
+		want              string
+	}{
+		{"answers through one", "one", "one", doNothing, up, doNothing, "db1"},
+		{"answers through two", "two", "two", doNothing, up, doNothing, "db1 db2"},
+		{"has moved to two", "one", "two", ping, up, doNothing, "db1 db2"},
+		{"has moved to one", "two", "one", ping, up, doNothing, "db1"},
+		{"off, last launched through one", "one", "one", launch, off, doNothing, "db1"},
+		{"off, last answered through two", "two", "two", ping, off, ping, "db1 db2"},
+		{"silent once, master unknown", "two", "two", doNothing, off, doNothing, "db1 db2"},
+		{"silent again, master unknown", "one", "one", doNothing, off, ping, "db1"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSite(t, "db1", "db2")
-				showLife(s)
+				s.UpdateMinion("db2", func(m *salttest.Minion) { m.Masters = []string{test.oldMaster} })
+				test.before(s)
+				s.UpdateMinion("db2", func(m *salttest.Minion) {
+					m.Masters = []string{test.master}
+					m.Down = test.isOff
+					m.CompilePillar("one", salttest.Data{})
+					m.LoseCache("two")
+				})
+				test.after(s)
+				start := time.Now()
 
-				s.UpdateMinion("db2", func(m *salttest.Minion) { m.Grains, m.Delay = nil, 8*time.Second })
+				s.Resolve(t.Context(), *compoundJob("G@role:db"), nil, false)
 
-				s.assertMachines("G@role:db", "db1")
+				if waited := time.Since(start); waited > time.Second {
+					t.Errorf("the other machines waited for %s", waited)
+				}
+				s.assertMachines("G@role:db", test.want)
 			})
 		})
 	}
 }
 
-// db2 has moved to the master "two", which has lost its data. The copy on "one" is from before db2 had its role.
-func TestOldPillarOnAnotherMasterHoldsNoMachine(t *testing.T) {
+func TestRedefinedNodegroupIsExpandedWhileMasterIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, "db2")
-		s.Ping(t.Context(), []string{"db2"})
-		s.UpdateMinion("db2", func(m *salttest.Minion) {
-			m.Pillar = m.Grains
-			m.Masters = []string{"two"}
-			m.UncachedOn = m.Masters
-			m.CachedOn = map[string]salttest.Data{"one": {}}
-		})
+		s := newSite(t, "db1")
+		job := &saltpeter.Job{TargetType: "nodegroup", Targets: []string{"live"}, Command: "true", WrapperPath: "/w"}
+		s.DefineNodegroup("live", "db1 and G@role:db")
+		s.Resolve(t.Context(), *job, nil, false)
+		s.masters[1] = deadMaster{s.masters[1]}
+		s.Resolve(t.Context(), *job, nil, false)
+		before := s.ExpandedTargets(job)
 
-		found, err := s.Resolve(t.Context(), *compoundJob("I@role:db"), nil, false)
+		s.DefineNodegroup("live", "db2 and G@role:db")
+		s.Resolve(t.Context(), *job, nil, false)
 
-		if err != nil || len(found) != 1 || found[0].Hold != "" {
-			t.Errorf("machines = %+v (%v), want db2 without a hold", found, err)
-		}
-	})
-}
-
-func TestMinionThatHasJustDiedDelaysOnlyOneMatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, "db1", "db2")
-		s.WrapperConnected(1, "db2")
-		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Grains, m.Down = nil, true })
-		s.assertMachines("G@role:db", "db1 db2")
-		start := time.Now()
-
-		s.assertMachines("G@role:db", "db1 db2")
-
-		if waited := time.Since(start); waited > 0 {
-			t.Errorf("a later match waited for %s", waited)
+		if after := s.ExpandedTargets(job); !strings.Contains(before, "db1") || !strings.Contains(after, "db2") {
+			t.Errorf("the targets were %q, and are %q; want db1, and then db2", before, after)
 		}
 	})
 }

@@ -6,16 +6,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 const (
-	// newcomerWait and memberWait are how long a match waits for a minion's ping.
+	// newcomerWait is how long a match waits for a minion's ping, and shortageWait how long a job does that would
+	// otherwise have too few machines.
 	newcomerWait = 2 * time.Second
-	memberWait   = 5 * time.Second
+	shortageWait = 5 * time.Second
 	// answerWait is how long a minion that is up may take to answer the question.
 	answerWait = 10 * time.Second
 	// A minion that was silent is not waited for during answerMemory, and is pinged again after questionPause.
@@ -26,34 +24,18 @@ const (
 	matchFunction = "match.compound"
 )
 
-// addMinionAnswers asks the minions whose answers can change the decision. matched holds the masters' matches, and
-// formerKey identifies the members from before an edit.
-func (m *Masters) addMinionAnswers(
-	ctx context.Context, e TargetExpression, facts map[string]machineFacts, matched []string,
-	formerKey optional.MembersKey,
-) {
-	canAsk := m.canAsk(e)
-	pingWait := newcomerWait
-	var members, formerMembers, newcomers []string
-	for machine, f := range facts {
-		if !f.needsAnswer() {
-			continue
-		}
-		if f.cache == no { // silence would remove the machine or fail its run, so old silence must not count
-			m.history.forgetMissedPingBefore(machine, time.Now().Add(-questionPause))
-		}
-		switch {
-		case f.isMember:
-			members = append(members, machine)
-		case f.wasMember && f.cache == unknown:
-			formerMembers = append(formerMembers, machine)
-		case f.cache == unknown:
-			newcomers = append(newcomers, machine)
-		case canAsk: // with a cached no, a former member has to say yes like a newcomer
-			newcomers = append(newcomers, machine)
-			pingWait = memberWait
-		}
-	}
+// addMinionAnswers asks the minions whose answers can change the decision.
+func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, facts map[string]machineFacts) {
+	newcomers := selectMachines(facts, machineFacts.needsAnswer)
+
+	// A newcomer's no lasts, because a change of its data would fill the cache.
+	key := fmt.Sprint(time.Now().Truncate(m.refusalPeriod()), e.cacheKey())
+	known, _ := m.refusals.lookup(key)
+	known = slices.DeleteFunc(slices.Clone(known), func(id string) bool { return facts[id].cache != unknown })
+	joining, refusing := m.askMinions(ctx, e, machinesExcept(newcomers, known), newcomerWait)
+	known = append(known, refusing...)
+	m.refusals.store(key, known)
+
 	set := func(machines []string, v verdict) {
 		for _, machine := range machines {
 			f := facts[machine]
@@ -61,30 +43,8 @@ func (m *Masters) addMinionAnswers(
 			facts[machine] = f
 		}
 	}
-
-	// A newcomer's no lasts, because a change of its data would fill the cache.
-	key := fmt.Sprint(time.Now().Truncate(m.refusalPeriod()), formerKey, e.cacheKey())
-	known, _ := m.refusals.lookup(key)
-	isOutdated := func(id string) bool { return facts[id].cache != unknown && !facts[id].needsAnswer() }
-	known = slices.DeleteFunc(slices.Clone(known), isOutdated)
-	refused := machinesAmong(known, newcomers)
-	var joining, refusing []string
-	var wg sync.WaitGroup
-	wg.Go(func() { joining, refusing = m.askMinions(ctx, e, machinesExcept(newcomers, refused), pingWait) })
-
-	var staying, leaving []string
-	if canAsk {
-		staying, leaving = m.askMinions(ctx, e.orBrokenPillar(), slices.Concat(members, formerMembers), memberWait)
-	} else {
-		// No minion can say no. The cache is final, and so is the silence of a minion that is up and gets the ping.
-		up := m.findAnsweringMinions(ctx, machinesAmong(formerMembers, matched), memberWait)
-		staying, _ = m.askMinions(ctx, e, up, memberWait)
-		leaving = slices.Concat(members, machinesExcept(up, staying))
-	}
-	wg.Wait()
-	m.refusals.store(key, slices.Concat(known, refusing))
-	set(slices.Concat(joining, staying), yes)
-	set(slices.Concat(refused, refusing, leaving), no)
+	set(joining, yes)
+	set(machinesAmong(known, newcomers), no)
 }
 
 // refusalPeriod is short if a master has minion_data_cache off, because nothing then shows that a role has changed.
@@ -118,7 +78,7 @@ func (m *Masters) askMinions(
 		return nil, nil
 	}
 	if !m.canAsk(e) {
-		ctx, cancel := context.WithTimeout(ctx, memberWait) // a minion that doesn't match never replies
+		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout) // a minion that doesn't match never replies
 		defer cancel()
 		matching, _ = m.ping(ctx, up, pingOptions{filter: m.pingFilter(e), isUrgent: true, idleTimeout: newcomerWait})
 		return matching, nil

@@ -107,10 +107,10 @@ func (m *Masters) findUpMachines(
 		for _, id := range unconfirmed {
 			// Without a cached match it may have had no ping, except the short one for newcomers.
 			if f := found.facts[id]; f.id == unknown && f.cache != yes {
-				m.history.forgetMissedPingBefore(id, time.Now())
+				m.history.forgetMissedPing(id)
 			}
 		}
-		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, memberWait)...)
+		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, shortageWait)...)
 	}
 	up := sets.Of(answered)
 	hasWorkingMaster := found.keys.minionsOnWorkingMasters()

@@ -158,15 +158,15 @@ func (m *Masters) publishToGroup(
 		return group.machines, err
 	}
 
-	m.history.recordPublish(p.ID, c.getMaster().Name())
+	m.history.recordPublish(p.ID, c.getMaster().Name(), group.machines...)
 	return machinesExcept(group.machines, expected), nil
 }
 
 // WrapperConnected records that a wrapper on the given machine has connected for the given launch.
 func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
-	m.history.recordWrapperConnected(machine)
-	if m.history.wasRepeated(id) && len(m.lastListedConnections()) > 1 {
-		m.unlocated.Store(machine, nil) // any master may have reached it
+	wasRepeated := m.history.recordWrapperConnected(id, machine)
+	if wasRepeated && len(m.lastListedConnections()) > 1 {
+		m.unlocated.Store(machine, nil)
 	}
 }
 

@@ -16,10 +16,10 @@ import (
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
-	holds   map[string]string   // by machine; set before use
 	members map[string][]string // by job, guarded by mu; they match in addition to machines
 
-	isDemoted atomic.Bool // machine b has lost its matching grains
+	isDemoted     atomic.Bool  // machine b has lost its matching grains
+	redefinitions atomic.Int32 // of the nodegroups in all targets
 
 	model        *model
 	mu           sync.Mutex
@@ -148,9 +148,7 @@ func (f *fakeLauncher) Resolve(
 	defer f.mu.Unlock()
 	for _, name := range slices.Concat(f.machines, f.members[job.Name]) {
 		if len(subset) == 0 || slices.Contains(subset, name) {
-			matched = append(matched, saltpeter.ResolvedMachine{
-				Machine: name, Up: needUp && !f.down[name], Hold: f.holds[name],
-			})
+			matched = append(matched, saltpeter.ResolvedMachine{Machine: name, Up: needUp && !f.down[name]})
 		}
 	}
 	return matched, nil

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -115,12 +114,8 @@ func (r *runController) fallbackMachinesFromLastRun(
 	anyStandby := false
 	const firstIndex = 0
 	view.TargetsOf(last.Num, firstIndex, func(t saltpeter.Target) bool {
-		if t.State != saltpeter.Unmatched {
-			m := saltpeter.ResolvedMachine{Machine: t.Machine, Up: true, IsSilent: t.State == saltpeter.Unreachable}
-			if strings.HasPrefix(t.Text, optional.HoldPrefix) {
-				m.Hold = t.Text
-			}
-			matched = append(matched, m)
+		if optional.IsMember(&t) {
+			matched = append(matched, saltpeter.ResolvedMachine{Machine: t.Machine, Up: true})
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}
 		return true

@@ -17,7 +17,7 @@ import (
 // asks the machines in advance to confirm the match.
 //
 // A standby wrapper ends when its minion reloads that data. So a confirmation counts only for wrappers that were
-// already connected when the machine was asked.
+// already connected when the machine was asked. It also counts only until a nodegroup in the expression is redefined.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
@@ -39,6 +39,15 @@ const (
 type matchQuestion struct {
 	connections uint64 // the value of targetPrefetcher.connections
 	at          time.Time
+	targets     string // the result of expandedTargets
+}
+
+// expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
+func (p *targetPrefetcher) expandedTargets(job *saltpeter.Job) string {
+	if expander, ok := p.leader.launcherFor(p.leader.state.View().Settings()).(optional.TargetExpander); ok {
+		return expander.ExpandedTargets(job)
+	}
+	return ""
 }
 
 // standbyConnection records when a machine's newest standby wrapper connected.
@@ -79,12 +88,13 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		}
 		return nil
 	})
+	targets := p.expandedTargets(job)
 	var asked []string
 	for _, m := range matched {
 		question, wasConfirmed := entry.confirmed[m.Machine]
-		isOutdated := wasConfirmed && question.connections < p.connected[m.Machine].number
+		isOutdated := question.connections < p.connected[m.Machine].number || question.targets != targets
 		needsRetry := isRetryDue && (entry.unrenewed[m.Machine] || (!wasConfirmed && ranLastTime()[m.Machine]))
-		if asksAll || isOutdated || needsRetry {
+		if asksAll || (wasConfirmed && isOutdated) || needsRetry {
 			asked = append(asked, m.Machine)
 		}
 	}
@@ -126,7 +136,7 @@ func (e *targetMatchCacheEntry) dropConfirmationsBefore(start time.Time, machine
 func (p *targetPrefetcher) askMachinesLocked(
 	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *saltpeter.Job, machines []string,
 ) error {
-	question := matchQuestion{p.connections, time.Now()}
+	question := matchQuestion{p.connections, time.Now(), p.expandedTargets(job)}
 	for _, machine := range machines {
 		entry.asked[machine] = question
 	}
@@ -174,7 +184,7 @@ func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
 	for _, machine := range machines {
 		last := entry.asked[machine]
 		if last.connections < prefetcher.connected[machine].number || time.Since(last.at) > unconfirmedRetryInterval {
-			entry.asked[machine] = matchQuestion{prefetcher.connections, time.Now()}
+			entry.asked[machine] = matchQuestion{connections: prefetcher.connections, at: time.Now()}
 			entry.toAsk = append(entry.toAsk, machine)
 		}
 		entry.requestedAt = time.Now()
@@ -242,12 +252,13 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(
 		return nil, cannotAsk
 	}
 
+	targets := p.expandedTargets(job)
 	confirmed = make(map[string]bool, len(machines))
 	for _, machine := range machines {
 		question, wasConfirmed := entry.confirmed[machine]
 		isCurrent := question.connections >= p.connected[machine].number
 		isFresh := time.Since(question.at) <= maxGrainsConfirmationAge
-		confirmed[machine] = wasConfirmed && (cannotAsk || (isCurrent && isFresh))
+		confirmed[machine] = wasConfirmed && question.targets == targets && (cannotAsk || (isCurrent && isFresh))
 	}
 	return confirmed, cannotAsk
 }

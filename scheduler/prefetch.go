@@ -107,7 +107,7 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 type prefetchKey struct {
 	expression    string // see targetExpressionCacheKey
 	members       optional.MembersKey
-	picksMachines bool // such a match lacks the held machines
+	picksMachines bool // such a match may include the machines that were picked last
 }
 
 // targetPrefetchTask is a group of upcoming jobs that the leader prepares together.

@@ -45,11 +45,8 @@ type runController struct {
 	// when the run changes.
 	ends *inbox[saltpeter.TargetEnd]
 
-	errorDelay      time.Duration                        // current backoff after a failed step
-	resolveFailures int                                  // consecutive failures to resolve the targets
-	holds           map[string]saltpeter.ResolvedMachine // until their targets have ended; nil if not known
-
-	holdsAskedAt      time.Time             // when findHoldsAgain was first called
+	errorDelay        time.Duration         // current backoff after a failed step
+	resolveFailures   int                   // consecutive failures to resolve the targets
 	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
 	batches           []*watchedLaunchBatch // batches that are watched for silence
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
@@ -127,10 +124,6 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		return stepIdle, nil
 	}
 
-	if len(r.holds) > 0 {
-		return stepAgain, r.endHeldTargets(ctx, view)
-	}
-
 	// Take over any targets that an earlier leader launched.
 	if !r.watchingInherited {
 		r.watchPreviousLeaderTargets(view) // sets r.watchingInherited, and adds to r.batches
@@ -194,7 +187,7 @@ func (r *runController) advanceBatches(
 		if usesResources() && !hasFreeSlot() {
 			return stepIdle, nil
 		}
-		if r.leader.wrapperlessLauncherFor(job) != nil && !r.mayLackHolds(run) {
+		if r.leader.wrapperlessLauncherFor(job) != nil {
 			return r.launchWithoutWrappers(ctx, run, job)
 		}
 		return r.launchNextBatch(ctx, run, job)

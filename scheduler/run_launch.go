@@ -17,9 +17,6 @@ import (
 func (r *runController) launchNextBatch(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
-	if r.mayLackHolds(run) {
-		return stepAgain, r.findHoldsAgain(ctx, run, job)
-	}
 	r.publisher.stop() // does nothing if r.publisher is nil
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
 	if err != nil {

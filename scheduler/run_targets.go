@@ -1,10 +1,8 @@
 package scheduler
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -91,9 +89,8 @@ func (r *runController) commitTargets(
 ) error {
 	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
 	r.watchingInherited = true
-	r.setHolds(machines)
 
-	if len(left)+len(r.holds) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
+	if len(left) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
 		if launch != nil {
 			r.startPublishing(ctx, launch, job)
@@ -113,64 +110,6 @@ func (r *runController) commitTargets(
 		return nil
 	}
 	return r.checkTargetsWereSet(err)
-}
-
-func (r *runController) setHolds(machines []saltpeter.ResolvedMachine) {
-	r.holds = make(map[string]saltpeter.ResolvedMachine)
-	for _, m := range machines {
-		if m.Hold != "" {
-			r.holds[m.Machine] = m
-		}
-	}
-}
-
-// mayLackHolds reports whether an earlier leader has set the targets, and may not have ended the held ones.
-func (r *runController) mayLackHolds(run *saltpeter.Run) bool {
-	return r.holds == nil && len(run.Batches) == 0
-}
-
-// findHoldsAgain matches a run again before its first launch. Like a new run, it starts nothing if Salt fails for all
-// of resolve_retry.
-func (r *runController) findHoldsAgain(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (err error) {
-	settings := r.leader.state.View().Settings()
-	r.holdsAskedAt = cmp.Or(r.holdsAskedAt, time.Now())
-	var machines []saltpeter.ResolvedMachine
-	if holder, ok := r.leader.launcherFor(settings).(optional.MachineHolder); ok && holder.MayHold(job) {
-		machines, err = r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, withoutUpCheck)
-	}
-	switch {
-	case err == nil:
-		r.setHolds(machines)
-		return nil
-	case time.Since(r.holdsAskedAt) < max(settings.ResolveRetry, minResolveTimeout):
-		return fmt.Errorf("match the targets again: %w", err)
-	default:
-		text := "resolve targets: " + truncatedErrorText(err)
-		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, text, saltpeter.Waiting)
-		return r.leader.state.EndTargets(ctx, r.num, ends)
-	}
-}
-
-// endHeldTargets ends the targets that must run nothing, before any launch.
-func (r *runController) endHeldTargets(ctx context.Context, view View) error {
-	var ends []saltpeter.TargetEnd
-	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
-		if m, isHeld := r.holds[t.Machine]; isHeld {
-			end := saltpeter.TargetEnd{
-				Target: t.Ref.Target, From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: m.Hold,
-			}
-			if m.IsSilent {
-				end.State = saltpeter.Unreachable
-			}
-			ends = append(ends, end)
-		}
-		return true
-	})
-	err := r.leader.state.EndTargets(ctx, r.num, ends)
-	if err == nil {
-		clear(r.holds)
-	}
-	return err
 }
 
 // checkTargetsWereSet checks the outcome of a Raft proposal that sets the run's targets or ends the run. It returns an

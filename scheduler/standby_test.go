@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // fakeStandbys implements StandbyWrappers with simulated standby wrappers.
@@ -71,7 +70,9 @@ func (h *harness) completeTarget(run uint64, machine string) {
 
 func (f *fakeLauncher) Place(*saltpeter.Job) string { return "here" }
 
-func (f *fakeLauncher) MayHold(*saltpeter.Job) bool { return f.holds != nil }
+func (f *fakeLauncher) ExpandedTargets(*saltpeter.Job) string {
+	return fmt.Sprint(f.redefinitions.Load())
+}
 
 func (f *fakeLauncher) Judged(job *saltpeter.Job) bool { return job.TargetType == "grain" }
 
@@ -639,48 +640,48 @@ func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 }
 
 // The second run falls back on the first, because Salt is down by then.
-func TestHoldSurvivesChangeOfLeader(t *testing.T) {
-	for outage, want := range map[time.Duration]string{0: "a", 5 * time.Second: "a", 2 * time.Minute: ""} {
-		synctest.Test(t, func(t *testing.T) {
-			h, _ := newStandbyHarness(t, nil)
-			defer h.depose()
-			h.launcher.holds = map[string]string{"b": optional.HoldPrefix}
-			h.model.injectErr = func(command string) error { return map[string]error{"ends": ErrNotLeading}[command] }
-			h.lead()
-			time.Sleep(61 * time.Second)
-			h.depose()
-
-			h.model.injectErr = nil
-			h.launcher.resolveFault = "down"
-			h.lead()
-			time.Sleep(outage)
-			h.launcher.mu.Lock()
-			h.launcher.resolveFault = ""
-			h.launcher.mu.Unlock()
-			time.Sleep(30 * time.Second)
-
-			if _, got, _ := strings.Cut(drainLogLines(h, "publish"), "publish 10 to "); got != want {
-				t.Errorf("after an outage of %s, the first run went to %q, want %q", outage, got, want)
-			}
-		})
-	}
-}
-
-func TestHeldMachineRunsNothing(t *testing.T) {
+func TestMachineThatWasStoredAsHeldRunsNothingWithoutSalt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
 		defer h.depose()
-		h.launcher.holds = map[string]string{"b": optional.HoldPrefix}
-
 		h.lead()
 		time.Sleep(70 * time.Second)
+		h.model.drainLog()
+
+		h.model.mu.Lock()
+		h.model.runs[1].targets[1].Text = "the masters' pillar for it doesn't match the targets, so it runs nothing: run salt"
+		h.model.mu.Unlock()
 		h.launcher.mu.Lock()
 		h.launcher.resolveFault = "down"
 		h.launcher.mu.Unlock()
 		time.Sleep(time.Minute)
 
-		if got, want := drainLogLines(h, "hand", "publish"), "+60 hand 10 to a\n+120 hand 20 to a"; got != want {
-			t.Errorf("got\n%s\nwant\n%s", got, want)
+		if got, want := drainLogLines(h, "hand", "publish"), "+120 hand 20 to a"; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
+}
+
+// The machine b stays in the job, as it does while a master is down. Only its confirmation decides.
+func TestConfirmationEndsWhenNodegroupIsRedefined(t *testing.T) {
+	for _, isDemoted := range []bool{false, true} {
+		t.Run(fmt.Sprint("demoted ", isDemoted), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+				h.targetByGrain()
+				defer h.depose()
+				h.lead()
+				time.Sleep(70 * time.Second)
+				h.model.drainLog()
+
+				h.launcher.isDemoted.Store(isDemoted)
+				h.launcher.redefinitions.Add(1)
+				time.Sleep(time.Minute)
+
+				if got := drainLogLines(h, "hand"); (got == "") != isDemoted {
+					t.Errorf("launches to waiting wrappers: %q, want any: %t", got, !isDemoted)
+				}
+			})
+		})
+	}
 }

@@ -52,8 +52,7 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []st
 			newest = max(newest, run)
 		}
 	}
-	members, _ = readMembers(view, newest)
-	return members, nil
+	return readMembers(view, newest), nil
 }
 
 // members implements [saltclient.Options.Members]. It reads the job's newest run on all machines, and the later runs
@@ -65,14 +64,13 @@ func (f *lastRunFinder) members(job *saltpeter.Job) (m optional.Members) {
 	switch {
 	case lastJob != nil && lastJob.NumberOfTargets > 0:
 		if hasTargets(lastJob, key) {
-			m.Picked, _ = readMembers(view, last)
+			m.Picked = readMembers(view, last)
 		}
 		last = 0 // that run says nothing about the other machines, so all open failures count
 	case hasTargets(lastJob, key):
-		m.Current, _ = readMembers(view, last)
+		m.Current = readMembers(view, last)
 	default:
-		m.FormerJob = lastJob
-		m.Former, m.Unreached = readMembers(view, last)
+		m.Former = readMembers(view, last)
 	}
 
 	later := make(map[uint64]bool)
@@ -84,8 +82,7 @@ func (f *lastRunFinder) members(job *saltpeter.Job) (m optional.Members) {
 	for num := range later {
 		if run, ok := view.Run(num); ok {
 			if runJob, _ := view.Definition(run.Digest); hasTargets(runJob, key) {
-				machines, _ := readMembers(view, num)
-				m.Current = append(m.Current, machines...)
+				m.Current = append(m.Current, readMembers(view, num)...)
 			}
 		}
 	}
@@ -117,19 +114,13 @@ func findLastFullRun(view *fsm.View, name string) (num uint64, definition *saltp
 	return num, definition
 }
 
-// readMembers returns the machines that a run's targets matched. See [optional.Members] for unreached.
-func readMembers(view *fsm.View, run uint64) (members, unreached []string) {
+// readMembers returns the machines that a run's targets matched.
+func readMembers(view *fsm.View, run uint64) (members []string) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Unmatched || t.EndReason == saltpeter.ReasonNotMatched {
-			return true
-		}
-		members = append(members, t.Machine)
-		// A silent machine overlaps while an earlier run still waits for it.
-		wasTried := t.Launch != 0 || t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
-		if wasTried && t.StartedMillis == 0 {
-			unreached = append(unreached, t.Machine)
+		if optional.IsMember(&t) {
+			members = append(members, t.Machine)
 		}
 		return true
 	})
-	return members, unreached
+	return members
 }

@@ -42,7 +42,7 @@ func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
 	store.Activate(apptest.NewJob("j"))
 	finder := lastRunFinder{state: store.Store}
 
-	for i, want := range []string{"[] [m1] [m1]", "[m1] [] []"} {
+	for i, want := range []string{"[] [m1]", "[m1] []"} {
 		request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}
 		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"m1"}, Down: []int{0}})
@@ -50,9 +50,26 @@ func TestMachinesBeforeEditCountUntilTheNextRun(t *testing.T) {
 
 		members := finder.members(edited)
 
-		if got := fmt.Sprint(members.Current, members.Former, members.Unreached); got != want {
-			t.Errorf("after run %d: current, former and unreached = %s, want %s", num, got, want)
+		if got := fmt.Sprint(members.Current, members.Former); got != want {
+			t.Errorf("after run %d: current and former = %s, want %s", num, got, want)
 		}
+	}
+}
+
+func TestMachineThatWasStoredAsHeldIsNoMember(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	job := apptest.NewJob("j")
+	store.Activate(job)
+	num := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{"held", "m1"}})
+	store.MustApply(&fsm.EndTargets{Run: num, Ends: []saltpeter.TargetEnd{{
+		From: saltpeter.Waiting, State: saltpeter.NotStarted,
+		Text: "the masters' pillar for it doesn't match the targets, so it runs nothing: run salt held",
+	}}})
+	finder := lastRunFinder{state: store.Store}
+
+	if got := fmt.Sprint(finder.members(job).Current); got != "[m1]" {
+		t.Errorf("members = %s, want only m1", got)
 	}
 }
 

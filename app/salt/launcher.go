@@ -85,7 +85,7 @@ type saltLauncher struct{ *saltclient.Masters }
 
 // The scheduler finds these optional interfaces by type assertion.
 var (
-	_ optional.MachineHolder      = saltLauncher{}
+	_ optional.TargetExpander     = saltLauncher{}
 	_ optional.MachineLocator     = saltLauncher{}
 	_ optional.MemberReader       = saltLauncher{}
 	_ optional.StreamingJudge     = saltLauncher{}

@@ -2,6 +2,7 @@ package optional
 
 import (
 	"hash/maphash"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -13,24 +14,26 @@ type MemberReader interface {
 
 // Members holds the machines of a job's last run, in any order.
 type Members struct {
-	Current   []string       // if the run had today's targets
-	Former    []string       // if the targets have been edited since
-	Unreached []string       // the former members on which the run tried to start the command, but didn't
-	FormerJob *saltpeter.Job // the definition before the edit
+	Current []string // if the run had today's targets
+	Former  []string // if the targets have been edited since
 
 	// Picked replaces Current if the run picked its machines. It is no part of the key, so such jobs share their match.
 	Picked []string
 }
 
 // MembersKey identifies [Members] within this process. Jobs with equal targets and keys can share a match.
-type MembersKey [4]uint64
+type MembersKey [2]uint64
 
 // Key returns the key of m.
-func (m Members) Key() MembersKey {
-	if m.FormerJob == nil {
-		return MembersKey{hashSet(m.Current)}
-	}
-	return MembersKey{hashSet(m.Current), hashSet(m.Former), hashSet(m.Unreached), hashSet(m.FormerJob.Targets)}
+func (m Members) Key() MembersKey { return MembersKey{hashSet(m.Current), hashSet(m.Former)} }
+
+// heldPrefix begins the text of a target that commit 3ee0a09 kept in its job against the masters' pillar.
+const heldPrefix = "the masters' pillar for it doesn't match the targets, so it runs nothing"
+
+// IsMember reports whether a run's targets matched the machine. Only its text marks a stored target that was held.
+func IsMember(t *saltpeter.Target) bool {
+	isUnmatched := t.State == saltpeter.Unmatched || t.EndReason == saltpeter.ReasonNotMatched
+	return !isUnmatched && !strings.HasPrefix(t.Text, heldPrefix)
 }
 
 var hashSeed = maphash.MakeSeed()

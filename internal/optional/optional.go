@@ -8,9 +8,6 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HoldPrefix begins each [saltpeter.ResolvedMachine.Hold]. It marks the held machines of an earlier run.
-const HoldPrefix = "the masters' pillar for it doesn't match the targets, so it runs nothing"
-
 // DepartureRecorder is implemented by a state that ends the failures of machines which have left a job.
 type DepartureRecorder interface {
 	// FailedMachines returns the machines whose departure the run should record.
@@ -21,9 +18,10 @@ type DepartureRecorder interface {
 	) error
 }
 
-// MachineHolder is implemented by launchers that set ResolvedMachine.Hold for some jobs.
-type MachineHolder interface {
-	MayHold(job *saltpeter.Job) bool
+// TargetExpander is implemented by launchers whose targets can refer to definitions elsewhere, such as nodegroups.
+type TargetExpander interface {
+	// ExpandedTargets returns a text that changes with those definitions, as of the last match.
+	ExpandedTargets(job *saltpeter.Job) string
 }
 
 // MachineLocator is implemented by launchers that have several ways to reach a machine.

@@ -135,7 +135,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 	defer m.fleet.mu.Unlock()
 	complete = true
 	isAccepted := func(id string) bool { return m.fleet.minions[id] != nil && !m.fleet.minions[id].NoKey }
-	if isCached, err := m.fleet.compileMatcher(ping.By, m.name); err == nil {
+	if isCached, err := m.fleet.compileMatcher(ping.By, cachedOn(m.name)); err == nil {
 		if !slices.ContainsFunc(ping.Minions, func(id string) bool { return isAccepted(id) && isCached(id) }) {
 			return nil, true // a master without a match publishes nothing
 		}
@@ -147,7 +147,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 
 		minion := m.fleet.reachableMinion(id, m.name)
 		hasFilter := ping.By.Type != ""
-		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, ping.By)) {
+		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, m.name, ping.By)) {
 			complete = false
 			continue
 		}

@@ -42,6 +42,8 @@ type Minion struct {
 	UncachedOn []string
 	// CachedOn holds the masters' copies that differ from Grains and Pillar.
 	CachedOn map[string]Data
+	// PillarFrom holds the pillars that differ from Pillar, by master. A minion keeps one for each of its masters.
+	PillarFrom map[string]map[string]string
 
 	key        []byte
 	recentJobs []string // job IDs, oldest first
@@ -187,7 +189,7 @@ func (m *Minion) receiveJob(jid string) bool {
 func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclient.Publication) {
 	for _, id := range minions {
 		m := f.reachableMinion(id, master)
-		if m == nil || !f.matchesMinionLocalData(id, p.Target) {
+		if m == nil || !f.matchesMinionLocalData(id, master, p.Target) {
 			continue
 		}
 		if isNewJob := m.receiveJob(p.ID.String()); !isNewJob {
@@ -198,10 +200,10 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 			f.executions[p.ID] = make(map[string]int)
 		}
 		// A job can make the minion check a second expression. On a mismatch, ret is the minion's refusal.
-		ret, matched := f.checkMinionSideMatch(id, p)
+		ret, matched := f.checkMinionSideMatch(id, master, p)
 		if terms, ok := p.Kwargs["tgt"].([]string); ok && p.Function == "match.compound" {
 			question := saltclient.TargetExpression{Type: "compound", Text: terms}
-			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, question))
+			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
 		} else if matched {
 			f.executions[p.ID][id]++
 			ret = f.execute(id, p)

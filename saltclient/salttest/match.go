@@ -18,7 +18,7 @@ import (
 func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResult, error) {
 	var out saltclient.MatchResult
 	fleet := m.fleet
-	matches, err := fleet.compileMatcher(e, m.name)
+	matches, err := fleet.compileMatcher(e, cachedOn(m.name))
 	if err != nil {
 		return out, err
 	}
@@ -48,20 +48,34 @@ func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResul
 	return out, nil
 }
 
-// noMaster is a special master name for compileMatcher. It makes the matcher evaluate an expression as a minion would,
-// rather than as a master would.
-const noMaster = ""
+// dataSource returns one copy of a minion's data, or false if that copy doesn't exist.
+type dataSource func(*Minion) (Data, bool)
 
-// compileMatcher returns a function that reports whether a minion matches the expression. The function uses the grains
-// and pillar that the given master has cached. If master is noMaster, it uses the minion's own data instead.
-func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (matchFunc, error) {
+// cachedOn returns the source for a master's cache.
+func cachedOn(master string) dataSource {
+	return func(m *Minion) (Data, bool) {
+		cached, differs := m.CachedOn[master]
+		if !differs {
+			cached = Data{m.Grains, m.Pillar}
+		}
+		return cached, !slices.Contains(m.UncachedOn, master)
+	}
+}
+
+// loadedFor returns the source for the data with which a minion runs the jobs of a master.
+func loadedFor(master string) dataSource {
+	return func(m *Minion) (Data, bool) { return m.CopyFor(master), true }
+}
+
+// compileMatcher returns a function that reports whether a minion's data in the given source matches the expression.
+func (f *Fleet) compileMatcher(e saltclient.TargetExpression, source dataSource) (matchFunc, error) {
 	if e.Type == "list" {
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
 	}
 	if e.Type == "compound" {
 		parser := compoundParser{
 			words:     strings.Fields(strings.Join(e.Text, " ")),
-			parseTerm: func(word string) (matchFunc, error) { return f.compileMatcher(termToExpression(word), master) },
+			parseTerm: func(word string) (matchFunc, error) { return f.compileMatcher(termToExpression(word), source) },
 		}
 		return parser.parse()
 	}
@@ -81,25 +95,20 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 		if !ok {
 			return nil, fmt.Errorf("%w: unknown nodegroup %q", saltclient.ErrExpression, text)
 		}
-		return f.compileMatcher(saltclient.TargetExpression{Type: "compound", Text: group}, master)
+		return f.compileMatcher(saltclient.TargetExpression{Type: "compound", Text: group}, source)
 	case "grain", "pillar":
 		key, value, ok := strings.Cut(text, ":")
 		if !ok {
 			return func(string) bool { return false }, nil
 		}
 		return func(id string) bool {
-			minion := f.minions[id]
-			cached, differs := minion.CachedOn[master]
-			if !differs {
-				cached = Data{minion.Grains, minion.Pillar}
-			}
-			data := cached.Grains
-			if e.Type == "pillar" {
-				data = cached.Pillar
-			}
-
-			if slices.Contains(minion.UncachedOn, master) { // never true for noMaster
+			found, exists := source(f.minions[id])
+			if !exists {
 				return !f.OmitsUncached
+			}
+			data := found.Grains
+			if e.Type == "pillar" {
+				data = found.Pillar
 			}
 			return data[key] == value || (value == "*" && data[key] != "") || text == "id:*"
 		}, nil
@@ -115,9 +124,9 @@ func regexpMatcher(pattern string) (matchFunc, error) {
 	return re.MatchString, nil
 }
 
-// matchesMinionLocalData reports whether e matches the minion's own data.
-func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression) bool {
-	matches, err := f.compileMatcher(e, noMaster)
+// matchesMinionLocalData reports whether e matches the minion's own data, in a job from the given master.
+func (f *Fleet) matchesMinionLocalData(id, master string, e saltclient.TargetExpression) bool {
+	matches, err := f.compileMatcher(e, loadedFor(master))
 	return err == nil && matches(id)
 }
 
@@ -129,13 +138,11 @@ var guardedCommandPattern = regexp.MustCompile(
 // brokenPillarPattern finds the message for a pillar with errors in such a template.
 var brokenPillarPattern = regexp.MustCompile(`{% elif .*?"I@_errors:\*".*?echo "(.*?)"`)
 
-func (m *Minion) hasPillarErrors() bool { return m.Pillar["_errors"] != "" }
-
 // checkMinionSideMatch simulates a minion that checks its own grains and pillar against a job's target expression. On a
 // mismatch, it returns false and the reply that the minion sends instead of running the job. If the job doesn't ask for
 // this check, the minion always matches.
 func (f *Fleet) checkMinionSideMatch(
-	id string, p *saltclient.Publication,
+	id, master string, p *saltclient.Publication,
 ) (unmatchedReturn saltclient.Return, matched bool) {
 	// Saltpeter's own Salt module gets the terms to check in its "match" argument.
 	terms, hasCheck := p.Kwargs["match"].([]string)
@@ -153,7 +160,8 @@ func (f *Fleet) checkMinionSideMatch(
 			term, _ := strconv.Unquote(literal)
 			terms = append(terms, term)
 		}
-		if broken := brokenPillarPattern.FindStringSubmatch(command); broken != nil && f.minions[id].hasPillarErrors() {
+		hasPillarErrors := f.minions[id].pillarFor(master)["_errors"] != ""
+		if broken := brokenPillarPattern.FindStringSubmatch(command); broken != nil && hasPillarErrors {
 			message = broken[1]
 		}
 		unmatchedReturn.Stdout = message + "\n"
@@ -164,5 +172,5 @@ func (f *Fleet) checkMinionSideMatch(
 		return unmatchedReturn, true
 	}
 	target := saltclient.TargetExpression{Type: "compound", Text: terms}
-	return unmatchedReturn, f.matchesMinionLocalData(id, target)
+	return unmatchedReturn, f.matchesMinionLocalData(id, master, target)
 }

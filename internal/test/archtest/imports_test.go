@@ -41,7 +41,7 @@ var allowedImports = map[string][]string{
 	"launcher": {"internal/match", "internal/sleep", "internal/wire", "internal/fileutil",
 		"internal/bounded", "internal/sets"},
 	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets",
-		"internal/cache", "internal/optional", "internal/match"},
+		"internal/cache", "internal/optional"},
 	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain", "internal/settingsview",
 		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
