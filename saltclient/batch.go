@@ -174,8 +174,7 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
-		// Remember the bundle's job ID, because minions report failures under it. A launch that was in a bundle is
-		// repeated on its own, so don't remember a bundle that was never published.
+		// Remember the bundle's job ID, because minions report failures under it.
 		if isBundle && !isDefinitelyNotPublished(err) {
 			m.history.recordLaunchInBundle(launch.publication.ID, p.ID)
 		}

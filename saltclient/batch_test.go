@@ -194,6 +194,24 @@ func TestBundledLaunchesAreRepeatedOnTheirOwn(t *testing.T) {
 	})
 }
 
+func TestLaunchesOfBundleThatHungAreRepeatedTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &stubMaster{name: "m1", keys: []string{"a"}, latency: 100 * time.Millisecond, hangs: true}
+		m := newBundlingMasters(Limits{}, s)
+		if err := publishInTurn(t, m, 30, true).Wait(); err == nil {
+			t.Fatal("the hanging master has published the launches")
+		}
+		s.drainCalls()
+		s.hangs = false
+
+		err := publishInTurn(t, m, 30, false).Wait()
+
+		if calls := s.drainCalls(); err != nil || len(calls) != 2 {
+			t.Errorf("%d publishes (%v), want one launch and one bundle", len(calls), err)
+		}
+	})
+}
+
 func newBundlingMasters(limits Limits, masters ...Master) *Masters {
 	return NewMasters(Options{
 		Masters:     func() []Master { return masters },

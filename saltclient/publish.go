@@ -139,16 +139,16 @@ func (m *Masters) publishToGroup(
 	}
 	p.Target = group.target
 
-	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, a later
-	// attempt sends it on its own. Moving on to the next master is part of the same attempt.
+	// A small launch may share a Salt job (a bundle) with other launches. Once a master has published such a launch, a
+	// later attempt sends it on its own. Moving on to the next master is part of the same attempt.
 	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
 	supportsBundling := p.payload != nil
 	canBundle := supportsBundling && isSmallList && m.Gathers() // Gathers reports whether bundling is enabled
-	_, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
+	publishedBy, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
 
 	var expected []string
 	var err error
-	if canBundle && (isFirstAttempt || len(earlierBundles) == 0) {
+	if canBundle && (isFirstAttempt || len(publishedBy) == 0 || len(earlierBundles) == 0) {
 		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)
 	} else {
