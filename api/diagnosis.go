@@ -27,6 +27,8 @@ type Matched struct {
 	// Unchecked lists the machines that are left out although they might match. Their pillar has errors, or they are
 	// silent and no master has their data.
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Disputed lists the machines that have left the job, although their minions say that they match.
+	Disputed []string `json:"disputed,omitempty"`
 }
 
 // MatchedMachine is a machine that matches a target expression.
@@ -41,10 +43,16 @@ type MatchedMachine struct {
 	// Maintenance describes the active maintenance window that covers the machine, including its reason if it has one.
 	// It is empty if there is no such window.
 	Maintenance string `json:"maintenance,omitempty"`
-	// Conflict says what to do if the machine stays in the job although the masters' cache doesn't match it.
+	// Conflict is set only by nodes that keep a machine in its job against the masters' cache. It says what to do.
 	Conflict string `json:"conflict,omitempty"`
 	// LacksData reports that the machine is kept from the last run, because no master has usable data on it.
 	LacksData bool `json:"lacks_data,omitempty"`
+}
+
+// Departures lists the machines that have left jobs during a period.
+type Departures struct {
+	// Jobs maps each such machine to the jobs that it has left, in order of name. It may have returned since.
+	Jobs map[string][]string `json:"jobs"`
 }
 
 // JobTargets lists the machines that a job would run on if it started now.

@@ -24,6 +24,10 @@ type RunDetail struct {
 	Active int `json:"active"`
 	// Groups lists the failed machines first, then the running, waiting and successful ones.
 	Groups []MachineGroup `json:"groups"`
+	// Left and Joined name the machines that have left or joined the job since its previous run on all machines. They
+	// are omitted for a run on named machines, or with number_of_targets.
+	Left   []string `json:"left,omitempty"`
+	Joined []string `json:"joined,omitempty"`
 	// Timeout is how long the command may run, or 0 for no limit. KillGrace is the time between SIGTERM and SIGKILL.
 	// Both are in milliseconds.
 	Timeout   int64 `json:"timeout_ms"`

@@ -24,6 +24,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.RemoveMember:       peer.NewLeaderHandler(a.admitter.Remove),
 		peer.TransferLeadership: peer.NewLeaderHandler(a.admitter.TransferLeadership),
 		peer.DiagnoseMinion:     peer.NewLeaderHandler(a.doctor.DiagnoseMachines),
+		peer.MatchJob:           peer.NewLeaderHandler(a.salt.HandleMatchJob),
 		peer.ReloadFiles:        peer.NewLeaderHandler(pusher.Reload),
 		peer.UpdateStandbys:     peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
 		peer.FinishPush:         peer.NewLeaderHandler(commit.NewFinishPushHandler(a.scheduler)),

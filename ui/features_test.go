@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
 )
 
 // assertPageContains fetches a page, checks that it has status 200 and contains all texts, and returns its body.
@@ -240,4 +241,14 @@ func TestNotificationsPageDoesNotCallRemovedJobOK(t *testing.T) {
 	f := newSampleFleet()
 	f.SetAlerts(nil, saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "gone", Text: "the job was removed"})
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/notifications", ">removed<"), ">ok again<")
+}
+
+func TestRunPageNamesMachinesThatLeftOrJoined(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("sync", nil)
+	f.AddRun("sync", f.ago(2*time.Hour), "web-1", "<web-2>")
+	run := f.AddRun("sync", f.ago(time.Hour), "web-1", "web-3")
+
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID,
+		"<dt>Left the job</dt><dd>&lt;web-2&gt;</dd>", "<dt>Joined the job</dt><dd>web-3</dd>")
 }

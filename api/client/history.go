@@ -41,6 +41,11 @@ func (c *Client) FailedRuns(ctx context.Context, query url.Values) (Answer[api.F
 	return getJSONWithQuery[api.FailedRuns](ctx, c, "summaries/failed-runs", query)
 }
 
+// Departures lists the machines that have left jobs. The query may contain "since", "until" and "group".
+func (c *Client) Departures(ctx context.Context, query url.Values) (Answer[api.Departures], error) {
+	return getJSONWithQuery[api.Departures](ctx, c, "summaries/departures", query)
+}
+
 // JobSummaries lists the summaries of the jobs that match query. The query may contain the filters "q", "state" and
 // "group".
 func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobSummary, error) {

@@ -103,6 +103,7 @@ func TestGoldenResponses(t *testing.T) {
 		{"runs-of-machine", "GET", "runs?machine=db19&outcome=failed", ""},
 		{"resources-bad-cursor", "GET", "resources?cursor=x", ""},
 		{"run-counts", "GET", "summaries/runs?job=backup*", ""},
+		{"departures", "GET", "summaries/departures?since=2026-11-22T18:00:00Z", ""},
 		{"failed-runs", "GET", "summaries/failed-runs?active_since=2026-11-22T18:00:00Z&last_attempts=true", ""},
 		{"failures", "GET", "summaries/failures", ""},
 		{"runs-unknown-job", "GET", "runs?job=nothing", ""},

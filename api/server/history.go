@@ -1,6 +1,11 @@
 package server
 
-import "github.com/syscollective/saltpeter/api/summary"
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/departures"
+)
 
 // countRuns counts the matching runs by state. One request scans at most maxScannedRuns, and returns a cursor for the
 // rest.
@@ -23,6 +28,22 @@ func (c *apiCall) groupFailedRuns() error {
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		return c.summarizerFor(view).FailedRuns(c.ctx(), query)
+	})
+}
+
+func (c *apiCall) listDepartures() error {
+	query := c.parseRunQuery()
+	return c.respondFromView(func(view summary.View) (any, error) {
+		out := api.Departures{Jobs: map[string][]string{}}
+		view.Jobs("", func(status saltpeter.JobStatus) bool {
+			if job := status.Job; query.Group == "" || job.Group == query.Group {
+				for _, machine := range departures.InPeriod(view, job, query.SinceMillis, query.UntilMillis) {
+					out.Jobs[machine] = append(out.Jobs[machine], job.Name)
+				}
+			}
+			return c.ctx().Err() == nil
+		})
+		return out, c.ctx().Err()
 	})
 }
 

@@ -124,6 +124,8 @@ func (s *Server) routes() map[string]route {
 			withDoc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
 		"GET summaries/failed-runs": readAccessRoute((*apiCall).groupFailedRuns, periodFilterParams...).
 			withDoc("Group failed runs by job and message", api.FailedRuns{}),
+		"GET summaries/departures": readAccessRoute((*apiCall).listDepartures, "group", "since", "until").
+			withDoc("List the machines that have left jobs", api.Departures{}),
 		"GET summaries/failures": readAccessRoute((*apiCall).rankMachinesByFailures,
 			append([]string{"limit"}, periodFilterParams...)...).
 			withDoc("Rank the machines that fail where others don't", api.MachineRanking{}),

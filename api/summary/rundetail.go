@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/departures"
 )
 
 // Limits on the details that are reported about a run's machines.
@@ -37,6 +38,8 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 			out.Active = countOtherActiveRuns(&j, r)
 		}
 	}
+
+	out.Left, out.Joined = departures.OfRun(s.View, r)
 
 	// Show the settings that the run started with, even if the job has changed since.
 	if def, ok := s.View.Definition(r.Digest); ok {

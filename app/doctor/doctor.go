@@ -77,13 +77,16 @@ func (d *Doctor) runChecks(
 	ctx context.Context, includeCluster bool, machines []string,
 ) (f findings, machineChecks []api.Check, err error) {
 	var wg sync.WaitGroup
+	var targets findings
 	if includeCluster {
 		wg.Go(func() { d.runClusterChecks(ctx, &f) })
+		wg.Go(func() { d.checkJobTargets(ctx, &targets) })
 	}
 	if len(machines) > 0 {
 		machineChecks, err = d.diagnoseOnLeader(ctx, machines)
 	}
 	wg.Wait()
+	f.Findings = append(f.Findings, targets.Findings...)
 	return f, machineChecks, err
 }
 

@@ -67,55 +67,61 @@ func runWithFleet(
 ) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		fleet := salttest.NewFleet("db07", "db19", "web-12")
-		nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.FakeMaster{}}
-		store := apptest.NewStore(t, nil)
-		for _, id := range hosts {
-			nodes.masters[id] = fleet.NewMaster("n-" + id)
-			store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
-		}
-		settings := saltpeter.DefaultSettings()
-		settings.Launcher = saltpeter.LauncherSalt
-		if configure != nil {
-			configure(&settings)
-		}
-		text, err := json.Marshal(settings)
-		if err != nil {
-			t.Fatal(err)
-		}
-		store.MustApply(&fsm.ApplyConfig{ID: "1", Last: true, Settings: text})
-
-		peers, log := peer.NewClient(nodes, func() error { return nil }), slog.New(slog.DiscardHandler)
-		urls := func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889"} }
-		secrets := func(saltpeter.LaunchID) (string, string, error) { return "token", "pin", nil }
-		opts := salt.Options{
-			Node:      &config.Node{Name: "n-a", LocalState: "/nowhere"},
-			ClusterID: clusterID,
-			State:     store.Store,
-			Cluster:   nodes,
-			Peers:     peers,
-			Term:      func() uint64 { return 1 },
-			URLs:      urls,
-			Secrets:   secrets,
-			Wall:      time.Now,
-			Log:       log,
-			Metrics:   prometheus.NewRegistry(),
-		}
-		if len(hosts) > 0 {
-			opts.Own = localMaster{nodes.masters[hosts[0]]}
-		}
-		test(&Doctor{
-			ClusterID: clusterID,
-			State:     store.Store,
-			Salt:      salt.New(opts),
-			Peers:     peers,
-			URLs:      urls,
-			Secrets:   secrets,
-			Wall:      time.Now,
-			Log:       log,
-			Waits:     func(machine, _ string) bool { return machine == "waits" },
-			Leader:    func() (string, bool) { return "a", true },
-			Nodes:     func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} },
-		}, fleet, nodes.masters)
+		test(newDoctor(t, apptest.NewStore(t, nil), hosts, configure))
 	})
+}
+
+func newDoctor(
+	t *testing.T, store *apptest.Store, hosts []string, configure func(*saltpeter.Settings),
+) (*Doctor, *salttest.Fleet, map[string]*salttest.FakeMaster) {
+	t.Helper()
+	fleet := salttest.NewFleet("db07", "db19", "web-12")
+	nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.FakeMaster{}}
+	for _, id := range hosts {
+		nodes.masters[id] = fleet.NewMaster("n-" + id)
+		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
+	}
+	settings := saltpeter.DefaultSettings()
+	settings.Launcher = saltpeter.LauncherSalt
+	if configure != nil {
+		configure(&settings)
+	}
+	text, err := json.Marshal(settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store.MustApply(&fsm.ApplyConfig{ID: "1", Last: true, Settings: text})
+
+	peers, log := peer.NewClient(nodes, func() error { return nil }), slog.New(slog.DiscardHandler)
+	urls := func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889"} }
+	secrets := func(saltpeter.LaunchID) (string, string, error) { return "token", "pin", nil }
+	opts := salt.Options{
+		Node:      &config.Node{Name: "n-a", LocalState: "/nowhere"},
+		ClusterID: clusterID,
+		State:     store.Store,
+		Cluster:   nodes,
+		Peers:     peers,
+		Term:      func() uint64 { return 1 },
+		URLs:      urls,
+		Secrets:   secrets,
+		Wall:      time.Now,
+		Log:       log,
+		Metrics:   prometheus.NewRegistry(),
+	}
+	if len(hosts) > 0 {
+		opts.Own = localMaster{nodes.masters[hosts[0]]}
+	}
+	return &Doctor{
+		ClusterID: clusterID,
+		State:     store.Store,
+		Salt:      salt.New(opts),
+		Peers:     peers,
+		URLs:      urls,
+		Secrets:   secrets,
+		Wall:      time.Now,
+		Log:       log,
+		Waits:     func(machine, _ string) bool { return machine == "waits" },
+		Leader:    func() (string, bool) { return "a", true },
+		Nodes:     func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} },
+	}, fleet, nodes.masters
 }

@@ -2,14 +2,12 @@ package doctor
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -39,8 +37,6 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		return nil, nil // the cluster-wide checks report that there is no master
 	}
 
-	conflicts := make(chan []api.Check, 1)
-	go func() { conflicts <- d.findTargetConflicts(ctx, machines) }()
 	reach := d.checkReachability(ctx, machines)
 	selfCheckRequestedAt := d.Wall() // for estimating the clock skew of each machine
 
@@ -86,37 +82,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
 		wg.Go(func() { d.recordReach(ctx, id, m.Dialed, m.isOutOfService(wrapperPaths)) })
 	}
-	return append(f.Findings, <-conflicts...), nil
-}
-
-// findTargetConflicts warns of those machines that stay in a job against the masters' cache, once for each machine.
-func (d *Doctor) findTargetConflicts(ctx context.Context, machines []string) []api.Check {
-	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
-	defer cancel()
-	var f findings
-	unreported := sets.Of(machines)
-	isChecked := map[string]bool{}
-	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		job := status.Job
-		if !d.Salt.Client.Judged(job) {
-			return true
-		}
-		if key := fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key()); !isChecked[key] {
-			isChecked[key] = true
-			matches, _, _, _ := d.Salt.Client.ExplainMatch(ctx, job) // other checks report a master's errors
-			for _, m := range matches {
-				if m.Conflict != "" && unreported[m.Machine] {
-					delete(unreported, m.Machine)
-					f.AddMachine(api.LevelWarn, "targets", m.Machine, noHint, "job %s: %s", job.Name, m.Conflict)
-				}
-			}
-		}
-		return ctx.Err() == nil
-	})
-	if ctx.Err() != nil {
-		f.addProblem(api.LevelWarn, "targets", "see: spctl jobs targets JOB", "there was no time to check all jobs")
-	}
-	return f.Findings
+	return f.Findings, nil
 }
 
 // recordReach replaces the stored result of a machine's gateway check. Without a new result, the old one holds as long

@@ -44,6 +44,8 @@ var (
 	// FinishPush delivers the last part of a configuration that a user has uploaded. It asks the leader to activate
 	// that configuration.
 	FinishPush = LeaderKind{13, cluster.High}
+	// MatchJob asks the leader which machines a job has.
+	MatchJob = LeaderKind{14, cluster.Normal}
 )
 
 // These are the requests to a specific node, which need not be the leader.

@@ -3,6 +3,7 @@ package salt
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,10 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/departures"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -22,11 +27,33 @@ const pingTimeout = 10 * time.Second
 func (c *Connections) Match(
 	ctx context.Context, targetType string, targets []string, shouldPing bool,
 ) (api.Matched, error) {
-	return c.MatchJob(ctx, &saltpeter.Job{TargetType: targetType, Targets: targets}, shouldPing)
+	return c.matchHere(ctx, &saltpeter.Job{TargetType: targetType, Targets: targets}, shouldPing)
 }
 
-// MatchJob is like Match, but returns the machines that a run of the job would have.
+type matchRequest struct {
+	Job        *saltpeter.Job `cbor:"1,keyasint"`
+	ShouldPing bool           `cbor:"2,keyasint,omitempty"`
+}
+
+// MatchJob is like Match, but returns the machines that a run of the job would have. It prefers the leader's answer,
+// because only the leader can ask minions through all masters.
 func (c *Connections) MatchJob(ctx context.Context, job *saltpeter.Job, shouldPing bool) (api.Matched, error) {
+	if c.opts.Term() == 0 && c.Client.Judged(job) && c.opts.Cluster.Status().LeaderID != "" {
+		matched, err := peer.AskLeader[api.Matched](
+			cluster.WithLeaderWait(ctx, time.Second), c.opts.Peers, peer.MatchJob, matchRequest{job, shouldPing})
+		if err == nil {
+			return matched, nil
+		}
+	}
+	return c.matchHere(ctx, job, shouldPing)
+}
+
+// HandleMatchJob answers another node's [peer.MatchJob].
+func (c *Connections) HandleMatchJob(ctx context.Context, req matchRequest) (api.Matched, error) {
+	return c.matchHere(ctx, req.Job, req.ShouldPing)
+}
+
+func (c *Connections) matchHere(ctx context.Context, job *saltpeter.Job, shouldPing bool) (api.Matched, error) {
 	settings := c.settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {
@@ -128,9 +155,21 @@ func (c *Connections) addSaltMatches(ctx context.Context, job *saltpeter.Job, re
 	// A machine is known if at least one master has accepted its key.
 	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
-			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, Conflict: match.Conflict,
-			LacksData: match.LacksData,
+			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, LacksData: match.LacksData,
 		})
+	}
+	if job.Name == "" || !c.Client.Judged(job) {
+		return nil
+	}
+
+	// Ask the machines that have left the job, or that its next run would drop.
+	left := sets.Of(slices.Concat(departures.InPeriod(c.opts.State.View(), job, 0, 0), c.Client.Members(job).Current))
+	for _, match := range matches {
+		delete(left, match.Machine)
+	}
+	if len(left) > 0 {
+		result.Disputed, _ = c.Client.Judge(ctx, job, slices.Collect(maps.Keys(left))) // Failed has the masters' errors
+		slices.Sort(result.Disputed)
 	}
 	return nil
 }

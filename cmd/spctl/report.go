@@ -62,6 +62,8 @@ type periodReport struct {
 	Failures []api.FailedRunGroup `json:"failures,omitempty"`
 	// Problems maps each failing job to the problems that it has now, whenever they began.
 	Problems map[string][]api.JobProblem `json:"problems,omitempty"`
+	// Left maps each machine that has left jobs during the period to those jobs.
+	Left map[string][]string `json:"left,omitempty"`
 	// HistoryFrom is when the stored history begins. It is set only if that is later than the start of the period.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
 	// NothingDeleted is true if nothing is missing before that time, because the cluster is new.
@@ -134,6 +136,12 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 			report.HoldsBack[j.Name] = j.HoldsBack
 		}
 	}
+
+	departures, err := cl.Departures(ctx, periodQuery)
+	if err != nil && !isNotFound(err) {
+		return err
+	}
+	report.Left = departures.Value.Jobs
 
 	if c.wantsJSONOrYAML() {
 		return c.printValue(report)
@@ -250,6 +258,7 @@ func (c *cli) showReport(report *periodReport) error {
 	if report.hasSkipsOutsidePeriod() {
 		c.stdoutUnlessQuiet("TIMES includes starts outside the period; see FIRST and LAST\n")
 	}
+	c.showDepartures(report.Left)
 	if job := firstFailedOrSkippedJob(report); job != "" {
 		c.stderrUnlessQuiet("\nwhy, and what to do: %s\n", commandHint("why", job))
 	}

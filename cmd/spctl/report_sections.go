@@ -209,6 +209,17 @@ func (c *cli) showHeldBackSection(holdsBack map[string][]string) {
 	}
 }
 
+// showDepartures prints one line about the machines that have left jobs.
+func (c *cli) showDepartures(jobsByMachine map[string][]string) {
+	var parts []string
+	for _, machine := range slices.Sorted(maps.Keys(jobsByMachine)) {
+		parts = append(parts, machine+" ("+c.joinNamesUnlessWide(jobsByMachine[machine], 2)+")")
+	}
+	if len(parts) > 0 {
+		c.stdoutUnlessQuiet("\nMachines that left jobs: %s\n", printable(c.joinNamesUnlessWide(parts, maxNamesListed)))
+	}
+}
+
 // showRunningSection prints the starts that have not ended. If there are too many, it keeps the oldest, which are
 // the most likely to hang.
 func (c *cli) showRunningSection(report *periodReport) {

@@ -175,6 +175,7 @@ func TestReportListsRunsOfOlderNode(t *testing.T) {
 	proxy := httputil.NewSingleHostReverseProxy(node)
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.URL.Path = strings.Replace(r.URL.Path, "failed-runs", "unknown", 1)
+		r.URL.Path = strings.Replace(r.URL.Path, "departures", "unknown", 1)
 		r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "active_since", "unknown", 1)
 		proxy.ServeHTTP(w, r)
 	}))

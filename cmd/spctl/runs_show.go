@@ -98,6 +98,8 @@ func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
+		{"Left", c.joinNamesUnlessWide(detail.Left, maxNamesListed)},
+		{"Joined", c.joinNamesUnlessWide(detail.Joined, maxNamesListed)},
 		{"Rebooting", c.rebootingMachinesLine(r)},
 		c.killedRunField(r),
 		{"Retry", c.retryStatusLine(r)},

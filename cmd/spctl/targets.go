@@ -43,6 +43,11 @@ func (c *cli) showTargets(t *api.JobTargets) {
 			warnings = append(warnings, m.Machine+": "+m.Conflict)
 		}
 	}
+	if len(t.Disputed) > 0 {
+		warnings = append(warnings, c.joinNamesUnlessWide(t.Disputed, maxNamesListed)+
+			": left the job by the masters' data, but the minion's own data still matches; "+
+			"update both: salt MINION saltutil.refresh_pillar")
+	}
 	if len(t.Unchecked) > 0 {
 		warnings = append(warnings, describeUnchecked(t.Unchecked))
 	}

@@ -59,7 +59,11 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 }
 
 func (f fakeSalt) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
-	return f.Match(ctx, job.TargetType, job.Targets, ping)
+	matched, err := f.Match(ctx, job.TargetType, job.Targets, ping)
+	if job.TargetType == "grain" {
+		matched.Disputed = []string{"web-2"}
+	}
+	return matched, err
 }
 
 func (fakeSalt) Diagnose(_ context.Context, machines []string) (api.Health, error) {

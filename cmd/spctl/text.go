@@ -172,3 +172,11 @@ func joinFirstNames(names []string) string {
 func joinNamesTruncated(names []string, total int) string {
 	return units.JoinNames(names, total, maxNamesListed)
 }
+
+// joinNamesUnlessWide joins up to limit names and counts the rest. With -o wide, it joins all.
+func (c *cli) joinNamesUnlessWide(names []string, limit int) string {
+	if c.format == formatWide {
+		limit = len(names)
+	}
+	return units.JoinNames(names, len(names), limit)
+}

@@ -20,6 +20,12 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 			lines = append(lines, machineGroupLine(group))
 		}
 	}
+	if len(detail.Left) > 0 {
+		lines = append(lines, "left the job since its previous run: "+c.joinNamesUnlessWide(detail.Left, maxNamesListed))
+	}
+	if len(detail.Joined) > 0 {
+		lines = append(lines, "joined the job with this run: "+c.joinNamesUnlessWide(detail.Joined, maxNamesListed))
+	}
 
 	// Suggest how to investigate.
 	failures := summarizeMachineFailures(detail.Groups)

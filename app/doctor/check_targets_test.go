@@ -1,0 +1,70 @@
+package doctor
+
+import (
+	"crypto/rand"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/saltclient/salttest"
+)
+
+// db07 and db19 were in the job's first run. db19 has changed since.
+func TestDoctorComparesMinionsWithMasters(t *testing.T) {
+	wrongCache := func(m *salttest.Minion) { m.CompilePillar("n-a", salttest.Data{}) }
+	const disputed = "warn targets: db19 left job backup by the masters' data, but the minion's own data still matches"
+	tests := []struct {
+		name      string
+		change    func(*salttest.Minion)
+		laterRuns int // without db19
+		want      string
+	}{
+		{"unchanged", func(*salttest.Minion) {}, 0, ""},
+		{"new role", func(m *salttest.Minion) { m.Grains = nil }, 1, ""},
+		{"new role and off", func(m *salttest.Minion) { m.Grains, m.Down = nil, true }, 1, ""},
+		{"wrong cache, before the next run", wrongCache, 0, disputed},
+		{"wrong cache, three runs ago", wrongCache, 3, disputed},
+		{"lost cache", func(m *salttest.Minion) { m.LoseCache("n-a") }, 0, "warn data: no master has usable data on db19"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := apptest.NewStore(t, nil)
+				d, fleet, _ := newDoctor(t, store, []string{"a"}, nil)
+				for _, id := range []string{"db07", "db19"} {
+					fleet.UpdateMinion(id, func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
+				}
+				job := apptest.NewJob("backup")
+				job.TargetType = "grain"
+				job.Targets = []string{"role:db"}
+				store.Activate(job)
+				addRun(store, "db07", "db19")
+				for range test.laterRuns {
+					addRun(store, "db07")
+				}
+				fleet.UpdateMinion("db19", test.change)
+
+				health, err := d.Diagnose(t.Context(), nil)
+
+				lines := slices.DeleteFunc(checkLines(&health, ""), func(line string) bool {
+					return !strings.Contains(line, "db19")
+				})
+				got := strings.Join(lines, "\n")
+				if err != nil || !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
+					t.Errorf("findings = %q (%v), want %q", got, err, test.want)
+				}
+			})
+		})
+	}
+}
+
+// addRun stores a run of the job "backup" that reaches none of its machines, and so ends at once.
+func addRun(store *apptest.Store, machines ...string) {
+	request := saltpeter.StartRequest{Job: "backup", Key: rand.Text()}
+	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines, Down: []int{0, 1}[:len(machines)]})
+}
