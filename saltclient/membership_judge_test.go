@@ -19,8 +19,8 @@ import (
 )
 
 // The judge plays what operators and faults do to two masters and their minions. It never sets a copy of a role itself:
-// the fake ages the copies as Salt does. After each run, it compares the run with those copies. A copy says "db", "web",
-// "broken" or "lost", and the job wants the role db.
+// the fake ages the copies as Salt does. After each run, it compares the run with those copies. A copy says "db",
+// "web", "broken" or "lost", and the job wants the role db.
 
 // alwaysWanted is a machine that some of the targets select by its ID.
 const alwaysWanted = "x0"
@@ -305,7 +305,8 @@ func (s *judgedSite) run() (judgedRun, error) {
 	var silent []string
 	for _, f := range found {
 		run.machines = append(run.machines, f.Machine)
-		if !slices.ContainsFunc(s.machines, func(m *judgedMachine) bool { return m.name == f.Machine && m.inMaintenance }) {
+		isSkipped := func(m *judgedMachine) bool { return m.name == f.Machine && m.inMaintenance }
+		if !slices.ContainsFunc(s.machines, isSkipped) {
 			silent = append(silent, f.Machine)
 		}
 	}

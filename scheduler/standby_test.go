@@ -649,7 +649,7 @@ func TestMachineThatWasStoredAsHeldRunsNothingWithoutSalt(t *testing.T) {
 		h.model.drainLog()
 
 		h.model.mu.Lock()
-		h.model.runs[1].targets[1].Text = "the masters' pillar for it doesn't match the targets, so it runs nothing: run salt"
+		h.model.runs[1].targets[1].Text = "the masters' pillar for it doesn't match the targets, so it runs nothing"
 		h.model.mu.Unlock()
 		h.launcher.mu.Lock()
 		h.launcher.resolveFault = "down"

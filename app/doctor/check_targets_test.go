@@ -17,6 +17,7 @@ import (
 func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 	wrongCache := func(m *salttest.Minion) { m.CompilePillar("n-a", salttest.Data{}) }
 	const disputed = "warn targets: db19 left job backup by the masters' data, but the minion's own data still matches"
+	const lost = "warn data: no master has usable data on db19"
 	tests := []struct {
 		name      string
 		change    func(*salttest.Minion)
@@ -28,7 +29,7 @@ func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 		{"new role and off", func(m *salttest.Minion) { m.Grains, m.Down = nil, true }, 1, ""},
 		{"wrong cache, before the next run", wrongCache, 0, disputed},
 		{"wrong cache, three runs ago", wrongCache, 3, disputed},
-		{"lost cache", func(m *salttest.Minion) { m.LoseCache("n-a") }, 0, "warn data: no master has usable data on db19"},
+		{"lost cache", func(m *salttest.Minion) { m.LoseCache("n-a") }, 0, lost},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
