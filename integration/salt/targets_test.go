@@ -57,6 +57,45 @@ func (e *testEnv) useOnlyMaster(minion, master string) error {
 	return errors.Join(os.WriteFile(path, text, 0o600), e.salt.Kill(minion), e.salt.Start(minion))
 }
 
+// replaceFile writes a file in one step, so that Salt never reads half of it.
+func (e *testEnv) replaceFile(path, text string) {
+	e.t.Helper()
+	temporary := filepath.Join(e.salt.Dir, "replacement")
+	e.must(os.MkdirAll(filepath.Dir(path), 0o755))
+	e.must(os.WriteFile(temporary, []byte(text), 0o644))
+	e.must(os.Rename(temporary, path))
+}
+
+// defineNodegroup sets a nodegroup on the masters. They need no restart, because Salt's clients expand nodegroups.
+func (e *testEnv) defineNodegroup(name, definition string, masters ...saltrig.Master) {
+	e.t.Helper()
+	for _, master := range masters {
+		path := filepath.Join(master.Conf, "master.d", "nodegroups.conf")
+		e.replaceFile(path, fmt.Sprintf("nodegroups: {%s: %q}\n", name, definition))
+	}
+}
+
+// loggingCommand returns a command that records its run and its machine for machinesThatExecuted.
+func (e *testEnv) loggingCommand() string {
+	return `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(e.cluster.Dir, "ran")
+}
+
+// machinesThatExecuted returns the sorted machines on which a run executed loggingCommand, once for each execution.
+func (e *testEnv) machinesThatExecuted(runID string) (machines []string) {
+	e.t.Helper()
+	text, err := os.ReadFile(filepath.Join(e.cluster.Dir, "ran"))
+	if !errors.Is(err, os.ErrNotExist) {
+		e.must(err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if machine, ok := strings.CutPrefix(line, runID+" "); ok {
+			machines = append(machines, strings.TrimSpace(machine))
+		}
+	}
+	slices.Sort(machines)
+	return machines
+}
+
 // This test checks which machines a run includes and which of them run the command. It covers a minion that is down, a
 // minion that uses only one master, and target expressions that can't be resolved.
 func TestTargetSelection(t *testing.T) {
