@@ -109,7 +109,8 @@ func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
 	env.must(env.cluster.StopAll())
 }
 
-// The new leader has never matched the nodegroup, and can't ask the dead node's master how it defines it.
+// The new leader has never matched the nodegroup, and can't ask the dead node's master how it defines it. The other
+// master's refusal is in doubt, so the machine stays until both masters refuse it. A refresh then brings it back.
 func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	t.Parallel()
 	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
@@ -129,6 +130,22 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	env.must(env.killAndRestart(env.leader(), 0))
 	env.must(env.cluster.Nodes[0].Stop(syscall.SIGKILL, 10*time.Second))
 	env.leader()
+
+	env.waitForState(env.startRun("group"), "m2", "ok")
+	env.waitForState(env.startRun("any"), "m2", "ok")
+
+	// The refusal stays in doubt until the leader's next health check finds the master again.
+	env.must(env.cluster.Nodes[0].Start())
+	for _, job := range []string{"group", "any"} {
+		env.must(rig.WaitFor(env.ctx, time.Minute, "m2 to leave "+job, func() error {
+			if run := env.waitForRunEnd(env.startRun(job)); run.State != "no-targets" {
+				return fmt.Errorf("%s is %s", run.ID, run.State)
+			}
+			return nil
+		}))
+	}
+
+	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "-t", "30", "m2", "saltutil.refresh_pillar", "wait=True")
 
 	env.waitForState(env.startRun("group"), "m2", "ok")
 	env.waitForState(env.startRun("any"), "m2", "ok")
