@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
 // setStandbyWrappers turns the waiting_wrappers setting on or off.
@@ -115,4 +116,72 @@ func TestFrozenLeaderCausesFewPublishes(t *testing.T) {
 		t.Errorf("%d publishes, want fewer than one for each run", publishes)
 	}
 	env.stopAndVerify()
+}
+
+// maxPrefetchedMatchAge is how long scheduled runs may use a match that the leader has prefetched.
+const maxPrefetchedMatchAge = 30 * time.Second
+
+// A frequent job's nodegroup moves from machine m1 to m2. The standby wrapper of m1 needs no launch through Salt, so no
+// minion checks the targets for it. Even so, it must run nothing once the prefetched match has expired.
+func TestStandbyWrapperStopsAfterNodegroupIsRedefined(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name   string
+		killed []string // masters and minions
+	}{
+		{"a master is down", []string{"m2"}},
+		{"the old minion is down", []string{"mn01"}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			env := newTestEnv(t, nil, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+			env.setStandbyWrappers(true)
+			env.defineNodegroup("pool", "G@role:web", env.salt.Masters...)
+			env.writeJobs("billing", map[string]map[string]any{"billing": {
+				"schedule": "*/2 * * * * *", "targets": "pool", "target_type": "nodegroup",
+				"command": env.loggingCommand(),
+			}})
+			env.waitForExecutions("billing", "m1", 10)
+
+			// While the minion is paused, only a standby wrapper can run the command.
+			env.must(env.salt.Pause("mn01"))
+			env.assertScheduledRunsExecuteOn("billing", time.Now(), 2, "m1")
+			env.must(env.salt.Resume("mn01"))
+
+			env.must(env.salt.Kill(tc.killed...))
+			for _, master := range env.salt.Masters {
+				if !slices.Contains(tc.killed, master.Name) {
+					env.defineNodegroup("pool", "G@role:db", master)
+				}
+			}
+
+			env.assertScheduledRunsExecuteOn("billing", time.Now().Add(maxPrefetchedMatchAge), 5, "m2")
+			env.must(env.cluster.StopAll())
+		})
+	}
+}
+
+// assertScheduledRunsExecuteOn waits until count runs of job have ended that were scheduled after from. Each must have
+// executed loggingCommand on the given machines, and on no other.
+func (e *testEnv) assertScheduledRunsExecuteOn(job string, from time.Time, count int, machines ...string) {
+	e.t.Helper()
+	var runs []rig.Run
+	e.must(rig.WaitFor(e.ctx, time.Until(from)+2*time.Minute, "runs of "+job, func() (err error) {
+		if runs, err = rig.List[rig.Run](e.ctx, e.cluster, "/jobs/"+job+"/runs"); err != nil {
+			return err
+		}
+		runs = slices.DeleteFunc(runs, func(run rig.Run) bool {
+			return run.Ended == nil || run.Scheduled == nil || !run.Scheduled.After(from)
+		})
+		if len(runs) < count {
+			return fmt.Errorf("%d of %d have ended", len(runs), count)
+		}
+		return nil
+	}))
+
+	for _, run := range runs {
+		if executed := e.machinesThatExecuted(run.ID); !slices.Equal(executed, machines) {
+			e.t.Errorf("%s is %s and ran on %v, want %v", run.ID, run.State, executed, machines)
+		}
+	}
 }
