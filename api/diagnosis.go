@@ -45,7 +45,7 @@ type MatchedMachine struct {
 	Maintenance string `json:"maintenance,omitempty"`
 	// Conflict is set only by nodes that keep a machine in its job against the masters' cache. It says what to do.
 	Conflict string `json:"conflict,omitempty"`
-	// LacksData reports that the machine is kept from the last run, because no master has usable data on it.
+	// LacksData reports that it is kept from the last run, because the masters' data is missing or in doubt.
 	LacksData bool `json:"lacks_data,omitempty"`
 }
 

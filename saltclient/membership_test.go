@@ -366,6 +366,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 		s.WrapperConnected(id, "db2")
 	}
 	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) }
+	resolveBatches := func(s *site) { s.Resolve(s.t.Context(), *compoundJob("G@role:db"), nil, true) }
 	doNothing := func(*site) {}
 	const up, off = false, true
 	tests := []struct {
@@ -384,6 +385,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 		{"off, last answered through two", "two", "two", ping, off, ping, "db1 db2"},
 		{"silent once, master unknown", "two", "two", doNothing, off, doNothing, "db1 db2"},
 		{"silent again, master unknown", "one", "one", doNothing, off, ping, "db1"},
+		{"silent before a batch, master unknown", "one", "one", doNothing, off, resolveBatches, "db1"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// newcomerWait is how long a match waits for a minion's ping, and shortageWait how long a job does that would
-	// otherwise have too few machines.
+	// newcomerWait is how long a match waits for a minion's ping, and shortageWait is how long it waits if its
+	// job would otherwise have too few machines.
 	newcomerWait = 2 * time.Second
 	shortageWait = 5 * time.Second
 	// answerWait is how long a minion that is up may take to answer the question.

@@ -102,6 +102,9 @@ func (m *Masters) findUpMachines(
 	if hasDeadline && time.Until(deadline) <= 0 {
 		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
+	if needsAll {
+		m.history.recordMissedPings(machines, answered)
+	}
 	if len(answered) < neededCount {
 		unconfirmed := machinesExcept(machines, answered)
 		for _, id := range unconfirmed {

@@ -6,50 +6,59 @@ import (
 	"maps"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/departures"
 )
 
-// checkJobTargets warns of the machines that have left a job although their minions still match, and of those that stay
-// in a job without cached data.
-func (d *Doctor) checkJobTargets(ctx context.Context, f *findings) {
-	const hint = "once its pillar renders: salt MINION saltutil.refresh_pillar"
+// maxConcurrentMatches limits how many jobs the doctor matches at once.
+const maxConcurrentMatches = 4
+
+// checkJobTargets warns of those of the machines that have left a job although their minions still match. Without
+// machines, it checks all, and also warns of those that stay in a job without usable data.
+func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []string) {
+	const hint = "fix any pillar errors, then run: salt MINION saltutil.refresh_pillar"
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
-	view := d.State.View()
-	isChecked := map[string]bool{}
-	withoutData := map[string]bool{}
-	view.Jobs("", func(status saltpeter.JobStatus) bool {
-		job := status.Job
-		if !d.Salt.Client.Judged(job) {
-			return true
+	jobs := map[string]*saltpeter.Job{} // one for each combination of targets and members
+	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		if job := status.Job; d.Salt.Client.Judged(job) {
+			jobs[fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key())] = job
 		}
-		left := departures.InPeriod(view, job, 0, 0)
-		key := fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key(), left)
-		if isChecked[key] {
-			return true
-		}
-		isChecked[key] = true
-
-		matched, _ := d.Salt.MatchJob(ctx, job, false) // other checks report a master's errors
-		if len(matched.Disputed) > 0 {
-			f.addProblem(api.LevelWarn, "targets", hint,
-				"%s left job %s by the masters' data, but the minion's own data still matches",
-				formatTruncatedList(matched.Disputed), job.Name)
-		}
-		for _, m := range matched.Machines {
-			if m.LacksData && len(matched.Failed) == 0 {
-				withoutData[m.Machine] = true
-			}
-		}
-		return ctx.Err() == nil
+		return true
 	})
 
+	keys := slices.Sorted(maps.Keys(jobs))
+	results := make([]api.Matched, len(keys))
+	var g errgroup.Group
+	g.SetLimit(maxConcurrentMatches)
+	for i, key := range keys {
+		g.Go(func() error {
+			results[i], _ = d.Salt.MatchJob(ctx, jobs[key], false) // other checks report a master's errors
+			return nil
+		})
+	}
+	_ = g.Wait()
+
+	var withoutData []string
+	for i, matched := range results {
+		isUnwanted := func(id string) bool { return len(machines) > 0 && !slices.Contains(machines, id) }
+		if disputed := slices.DeleteFunc(matched.Disputed, isUnwanted); len(disputed) > 0 {
+			f.addProblem(api.LevelWarn, "targets", hint,
+				"the masters no longer match %s for job %s, but the minion does",
+				formatTruncatedList(disputed), jobs[keys[i]].Name)
+		}
+		for _, m := range matched.Machines {
+			if m.Known && m.LacksData && len(matched.Failed)+len(machines) == 0 {
+				withoutData = append(withoutData, m.Machine)
+			}
+		}
+	}
 	if len(withoutData) > 0 {
-		f.addProblem(api.LevelWarn, "data", hint,
-			"no master has usable data on %s, so only the last runs say which jobs run there",
-			formatTruncatedList(slices.Sorted(maps.Keys(withoutData))))
+		slices.Sort(withoutData)
+		f.addProblem(api.LevelWarn, "data", hint, "a master lacks usable data on %s, so jobs go by their last runs",
+			formatTruncatedList(slices.Compact(withoutData)))
 	}
 	if ctx.Err() != nil {
 		f.addProblem(api.LevelWarn, "targets", "see: spctl jobs targets JOB", "there was no time to check all jobs")

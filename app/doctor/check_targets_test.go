@@ -16,8 +16,8 @@ import (
 // db07 and db19 were in the job's first run. db19 has changed since.
 func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 	wrongCache := func(m *salttest.Minion) { m.CompilePillar("n-a", salttest.Data{}) }
-	const disputed = "warn targets: db19 left job backup by the masters' data, but the minion's own data still matches"
-	const lost = "warn data: no master has usable data on db19"
+	const disputed = "warn targets: the masters no longer match db19 for job backup, but the minion does"
+	const lost = "warn data: a master lacks usable data on db19"
 	tests := []struct {
 		name      string
 		change    func(*salttest.Minion)
@@ -27,6 +27,7 @@ func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 		{"unchanged", func(*salttest.Minion) {}, 0, ""},
 		{"new role", func(m *salttest.Minion) { m.Grains = nil }, 1, ""},
 		{"new role and off", func(m *salttest.Minion) { m.Grains, m.Down = nil, true }, 1, ""},
+		{"retired", func(m *salttest.Minion) { m.NoKey = true }, 1, ""},
 		{"wrong cache, before the next run", wrongCache, 0, disputed},
 		{"wrong cache, three runs ago", wrongCache, 3, disputed},
 		{"lost cache", func(m *salttest.Minion) { m.LoseCache("n-a") }, 0, lost},

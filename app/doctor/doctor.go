@@ -78,9 +78,9 @@ func (d *Doctor) runChecks(
 ) (f findings, machineChecks []api.Check, err error) {
 	var wg sync.WaitGroup
 	var targets findings
+	wg.Go(func() { d.checkJobTargets(ctx, &targets, machines) })
 	if includeCluster {
 		wg.Go(func() { d.runClusterChecks(ctx, &f) })
-		wg.Go(func() { d.checkJobTargets(ctx, &targets) })
 	}
 	if len(machines) > 0 {
 		machineChecks, err = d.diagnoseOnLeader(ctx, machines)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/departures"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -103,7 +104,7 @@ func findLastFullRun(view *fsm.View, name string) (num uint64, definition *saltp
 	searched := 0
 	view.RunsOfJob(name, 0, func(run *saltpeter.Run) bool {
 		searched++
-		if len(run.Machines) > 0 || run.Counts.Total() == 0 {
+		if !departures.MatchedAll(run) {
 			return searched < maxSearchedRuns
 		}
 		if job, ok := view.Definition(run.Digest); ok {

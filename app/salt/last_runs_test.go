@@ -73,6 +73,26 @@ func TestMachineThatWasStoredAsHeldIsNoMember(t *testing.T) {
 	}
 }
 
+func TestRunThatMatchedNothingLeavesNoMembers(t *testing.T) {
+	tests := map[saltpeter.RunState]string{saltpeter.RunNoTargets: "[]", saltpeter.RunLaunchFailed: "[m1]"}
+	for state, want := range tests {
+		t.Run(state.String(), func(t *testing.T) {
+			store := apptest.NewStore(t, nil)
+			job := apptest.NewJob("j")
+			store.Activate(job)
+			store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "1"}})
+			store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: []string{"m1"}, Down: []int{0}})
+			store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "2"}})
+			store.MustApply(&fsm.EndRun{Run: 2, State: state})
+			finder := lastRunFinder{state: store.Store}
+
+			if got := fmt.Sprint(finder.members(job).Current); got != want {
+				t.Errorf("members = %s, want %s", got, want)
+			}
+		})
+	}
+}
+
 func TestPickedMachinesAreKeptApartFromMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	job := apptest.NewJob("j")

@@ -41,8 +41,9 @@ func (c *Connections) MatchJob(ctx context.Context, job *saltpeter.Job, shouldPi
 	if c.opts.Term() == 0 && c.Client.Judged(job) && c.opts.Cluster.Status().LeaderID != "" {
 		matched, err := peer.AskLeader[api.Matched](
 			cluster.WithLeaderWait(ctx, time.Second), c.opts.Peers, peer.MatchJob, matchRequest{job, shouldPing})
-		if err == nil {
-			return matched, nil
+		// An older leader doesn't know the request.
+		if _, isAnswer := errors.AsType[*saltpeter.Error](err); err == nil || isAnswer {
+			return matched, err
 		}
 	}
 	return c.matchHere(ctx, job, shouldPing)
@@ -158,20 +159,24 @@ func (c *Connections) addSaltMatches(ctx context.Context, job *saltpeter.Job, re
 			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, LacksData: match.LacksData,
 		})
 	}
-	if job.Name == "" || !c.Client.Judged(job) {
+	result.Disputed = c.Client.FindDisputed(ctx, job, c.findRecentDepartures(job, matches))
+	return nil
+}
+
+// findRecentDepartures returns the machines that the job had in the week before its last run, and that matches lacks.
+func (c *Connections) findRecentDepartures(job *saltpeter.Job, matches []saltclient.MinionMatch) []string {
+	const week = 7 * 24 * time.Hour
+	view := c.opts.State.View()
+	status, _ := view.Job(job.Name)
+	if status.LastRun == nil {
 		return nil
 	}
-
-	// Ask the machines that have left the job, or that its next run would drop.
-	left := sets.Of(slices.Concat(departures.InPeriod(c.opts.State.View(), job, 0, 0), c.Client.Members(job).Current))
+	left := departures.InPeriod(view, job, status.LastRun.ClaimedMillis-week.Milliseconds(), 0)
+	missing := sets.Of(slices.Concat(left, c.Client.Members(job).Current))
 	for _, match := range matches {
-		delete(left, match.Machine)
+		delete(missing, match.Machine)
 	}
-	if len(left) > 0 {
-		result.Disputed, _ = c.Client.Judge(ctx, job, slices.Collect(maps.Keys(left))) // Failed has the masters' errors
-		slices.Sort(result.Disputed)
-	}
-	return nil
+	return slices.Collect(maps.Keys(missing))
 }
 
 func noMasterError(reason string) error {

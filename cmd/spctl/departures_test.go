@@ -48,7 +48,7 @@ func TestReportOmitsDeparturesOutsideItsFilters(t *testing.T) {
 	n, _ := newNodeWithDepartures()
 	for _, line := range []string{"report --since 30m", "report --group other"} {
 		t.Run(line, func(t *testing.T) {
-			if out := assertCommandPrints(t, n, line, 0, "0 starts ok"); strings.Contains(out, "web-2") {
+			if out := assertCommandPrints(t, n, line, 0, "starts ok"); strings.Contains(out, "web-2") {
 				t.Errorf("the report names web-2:\n%s", out)
 			}
 		})
@@ -56,7 +56,12 @@ func TestReportOmitsDeparturesOutsideItsFilters(t *testing.T) {
 }
 
 func TestTargetsWarnOfMinionThatDisagreesWithMasters(t *testing.T) {
-	n, _ := newNodeWithDepartures()
+	n, url := serveWithFakeSalt(t)
+	n.AddJob("billing", func(j *saltpeter.JobStatus) { j.Job.TargetType = "grain" })
 
-	assertCommandPrints(t, n, "jobs targets backup", 0, "web-2: left the job by the masters' data")
+	code, out, _ := runSpctl(t.Context(), n, url, nil, "jobs", "targets", "billing")
+
+	if want := "web-2: left the job because the masters"; code != 0 || !strings.Contains(out, want) {
+		t.Errorf("exit code %d, want 0 and %q in:\n%s", code, want, out)
+	}
 }

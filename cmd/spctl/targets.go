@@ -45,7 +45,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	}
 	if len(t.Disputed) > 0 {
 		warnings = append(warnings, c.joinNamesUnlessWide(t.Disputed, maxNamesListed)+
-			": left the job by the masters' data, but the minion's own data still matches; "+
+			": left the job because the masters no longer match it, although its minion does; "+
 			"update both: salt MINION saltutil.refresh_pillar")
 	}
 	if len(t.Unchecked) > 0 {
@@ -103,7 +103,7 @@ func machineUpCell(up *bool) cell {
 
 func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
 	if m.Known && m.LacksData && m.Maintenance == "" {
-		return cell{"kept from the last run: no master has usable data", yellow}
+		return cell{"kept from the last run: the masters' data is missing or in doubt", yellow}
 	}
 	if m.Known {
 		return cell{m.Maintenance, yellow}

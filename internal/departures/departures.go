@@ -3,7 +3,6 @@ package departures
 
 import (
 	"hash/maphash"
-	"maps"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -33,7 +32,7 @@ func OfRun(v View, run *saltpeter.Run) (left, joined []string) {
 }
 
 // InPeriod returns the sorted machines that have left a job during [sinceMillis, untilMillis). Zero means no limit.
-// It reads only the runs at both ends, and those in which the number of machines changed.
+// It compares the machines only at both ends, and where their number has changed.
 func InPeriod(v View, job *saltpeter.Job, sinceMillis, untilMillis int64) (left []string) {
 	if job.NumberOfTargets > 0 {
 		return nil
@@ -65,57 +64,68 @@ func InPeriod(v View, job *saltpeter.Job, sinceMillis, untilMillis int64) (left 
 	return slices.Compact(left)
 }
 
-// isFull reports whether a run has all the machines that its job's targets matched.
+// MatchedAll reports whether a run has matched its job's targets, and was not limited to named machines.
+func MatchedAll(r *saltpeter.Run) bool {
+	matchedNone := r.State == saltpeter.RunNoTargets && r.EndReason == 0
+	return len(r.Machines) == 0 && (matchedNone || (r.Counts.Total() > 0 && r.State != saltpeter.RunClaimed))
+}
+
+// isFull reports whether a run has all the machines of a job.
 func isFull(v View, r *saltpeter.Run) bool {
 	job, ok := v.Definition(r.Digest)
-	matchedNone := r.State == saltpeter.RunNoTargets && r.EndReason == 0
-	wasMatched := matchedNone || (r.Counts.Total() > 0 && r.State != saltpeter.RunClaimed)
-	return ok && wasMatched && job.NumberOfTargets == 0 && len(r.Machines) == 0 && r.Cause != saltpeter.CauseExec
+	return ok && MatchedAll(r) && job.NumberOfTargets == 0 && r.Cause != saltpeter.CauseExec
 }
+
+func countMembers(r *saltpeter.Run) int { return r.Counts.Total() - int(r.Counts[saltpeter.Unmatched]) }
 
 var hashSeed = maphash.MakeSeed()
 
 // compareRuns returns the sorted members that only older has, and those that only newer has.
 func compareRuns(v View, older, newer *saltpeter.Run) (left, joined []string) {
-	// A set of all machines would slow down a large run's page. The hashes of the machines that are in both runs cancel
-	// out, so only the few machines in the other buckets are compared.
+	// A map of all machines would slow down a large run's page. The hashes of the members of both runs cancel out, so
+	// only the few machines in the other buckets are compared.
 	var buckets [256]uint64
-	before, beforeBuckets := hashMembers(v, older, &buckets)
-	after, afterBuckets := hashMembers(v, newer, &buckets)
-	balance := map[string]int{}
-	count := func(machines []string, bucketOf []uint8, step int) {
-		for i, machine := range machines {
-			if buckets[bucketOf[i]] != 0 {
-				balance[machine] += step
-			}
-		}
-	}
-	count(before, beforeBuckets, -1)
-	count(after, afterBuckets, 1)
-
-	for _, machine := range slices.Sorted(maps.Keys(balance)) {
-		if balance[machine] < 0 {
-			left = append(left, machine)
-		} else if balance[machine] > 0 {
-			joined = append(joined, machine)
-		}
-	}
-	return left, joined
-}
-
-// hashMembers adds the hashes of a run's members to buckets. It returns the members, and the bucket of each.
-func hashMembers(v View, r *saltpeter.Run, buckets *[256]uint64) (machines []string, bucketOf []uint8) {
-	machines = make([]string, 0, countMembers(r))
-	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-		if state != saltpeter.Unmatched {
+	addHashes := func(r *saltpeter.Run) (bucketOf []uint8) {
+		bucketOf = make([]uint8, r.Counts.Total())
+		v.Outcomes(r.Num, func(target uint32, machine string, state saltpeter.TargetState) bool {
 			hash := maphash.String(hashSeed, machine)
-			buckets[uint8(hash)] ^= hash
-			machines = append(machines, machine)
-			bucketOf = append(bucketOf, uint8(hash))
-		}
-		return true
-	})
-	return machines, bucketOf
+			bucketOf[target] = uint8(hash)
+			if state != saltpeter.Unmatched {
+				buckets[uint8(hash)] ^= hash
+			}
+			return true
+		})
+		return bucketOf
+	}
+	readStates := func(r *saltpeter.Run, bucketOf []uint8) map[string]saltpeter.TargetState {
+		states := map[string]saltpeter.TargetState{}
+		v.Outcomes(r.Num, func(target uint32, machine string, state saltpeter.TargetState) bool {
+			if buckets[bucketOf[target]] != 0 {
+				states[machine] = state
+			}
+			return true
+		})
+		return states
+	}
+	olderBuckets, newerBuckets := addHashes(older), addHashes(newer)
+	if buckets == [256]uint64{} {
+		return nil, nil
+	}
+	before, after := readStates(older, olderBuckets), readStates(newer, newerBuckets)
+	return listMissing(before, after), listMissing(after, before)
 }
 
-func countMembers(r *saltpeter.Run) int { return r.Counts.Total() - int(r.Counts[saltpeter.Unmatched]) }
+// listMissing returns the sorted members of one run that the other lacks. A master with old data adds a machine that
+// declines each launch, so a machine that has declined one run is missing only if it has run the other.
+func listMissing(one, other map[string]saltpeter.TargetState) (missing []string) {
+	ranStates := []saltpeter.TargetState{saltpeter.Started, saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}
+	for machine, state := range one {
+		otherState, isInOther := other[machine]
+		hasDeclined := otherState == saltpeter.Unmatched && slices.Contains(ranStates, state)
+		if hasDeclined || (!isInOther && state != saltpeter.Unmatched) {
+			missing = append(missing, machine)
+		}
+	}
+	slices.Sort(missing)
+	return missing
+}

@@ -18,8 +18,9 @@ type history struct {
 	runs []*saltpeter.Run
 }
 
-// newHistory stores a run for each list of machines. A machine with the suffix "?" is unmatched. The words "only",
-// "none" and "canceled" mark a run on named machines, one that matched nothing, and one that never looked.
+// newHistory stores a run for each list of machines. A machine with the suffix "?" is unmatched. One with "!" is under
+// maintenance. The words "only", "none" and "canceled" mark a run on named machines, one that matched nothing, and one
+// that never looked.
 func newHistory(t *testing.T, numberOfTargets int, runs ...string) history {
 	t.Helper()
 	node := apitest.New()
@@ -52,11 +53,13 @@ func addRun(node *apitest.Node, tick time.Time, text string) {
 	}
 
 	text, isPartial := strings.CutPrefix(text, "only ")
-	run := node.AddRun("j", tick, strings.Fields(strings.ReplaceAll(text, "?", ""))...)
+	run := node.AddRun("j", tick, strings.Fields(strings.NewReplacer("?", "", "!", "").Replace(text))...)
 	for i, word := range strings.Fields(text) {
 		state := saltpeter.OK
 		if strings.HasSuffix(word, "?") {
 			state = saltpeter.Unmatched
+		} else if strings.HasSuffix(word, "!") {
+			state = saltpeter.InMaintenance
 		}
 		node.FinishTarget(run.Num, i, state, 0)
 	}
@@ -76,6 +79,9 @@ func TestRunIsComparedWithPreviousFullRun(t *testing.T) {
 		{"swap", []string{"a c b", "e a d"}, "[b c] [d e]"},
 		{"declined", []string{"a b", "a b?"}, "[b] []"},
 		{"declined before", []string{"a b?", "a"}, "[] []"},
+		{"declined before, and not asked", []string{"a b?", "a b!"}, "[] []"},
+		{"declined after maintenance", []string{"a b!", "a b?"}, "[] []"},
+		{"gone after maintenance", []string{"a b!", "a"}, "[b] []"},
 		{"last machine", []string{"a", "none"}, "[a] []"},
 		{"canceled", []string{"a", "canceled"}, "[] []"},
 		{"on named machines", []string{"a b", "only a"}, "[] []"},
