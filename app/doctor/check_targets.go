@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/saltclient"
 )
 
 // maxConcurrentMatches limits how many jobs the doctor matches at once.
@@ -50,12 +51,13 @@ func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []st
 				formatTruncatedList(disputed), jobs[keys[i]].Name)
 		}
 		for _, m := range matched.Machines {
-			if m.Known && m.LacksData && len(matched.Failed)+len(machines) == 0 {
+			if m.Known && m.LacksData {
 				withoutData = append(withoutData, m.Machine)
 			}
 		}
 	}
-	if len(withoutData) > 0 {
+	isDown := func(master saltclient.MasterState) bool { return master.Err != nil }
+	if len(withoutData) > 0 && len(machines) == 0 && !slices.ContainsFunc(d.Salt.Client.States(), isDown) {
 		slices.Sort(withoutData)
 		f.addProblem(api.LevelWarn, "data", hint, "a master lacks usable data on %s, so jobs go by their last runs",
 			formatTruncatedList(slices.Compact(withoutData)))

@@ -27,7 +27,7 @@ const pingTimeout = 10 * time.Second
 func (c *Connections) Match(
 	ctx context.Context, targetType string, targets []string, shouldPing bool,
 ) (api.Matched, error) {
-	return c.matchHere(ctx, &saltpeter.Job{TargetType: targetType, Targets: targets}, shouldPing)
+	return c.MatchJob(ctx, &saltpeter.Job{TargetType: targetType, Targets: targets}, shouldPing)
 }
 
 type matchRequest struct {

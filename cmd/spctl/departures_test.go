@@ -27,7 +27,7 @@ func TestCommandsNameMachinesThatLeftJobs(t *testing.T) {
 	n, run := newNodeWithDepartures()
 	tests := []struct{ line, want string }{
 		{"runs show " + run.ID, `(?m)^Left +web-2\nJoined +web-3$`},
-		{"why backup", `left the job with this run: web-2\njoined the job with this run: web-3\n`},
+		{"why backup", `left the job with this run: web-2; see: .*\njoined the job with this run: web-3\n`},
 		{"report", `\nMachines that left jobs: web-2 \(backup, sync and 1 more\)\n`},
 		{"report -o wide", `web-2 \(backup, sync, update\)`},
 		{"report -o json", `"left":\{"web-2":\["backup","sync","update"\]\}`},

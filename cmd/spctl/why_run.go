@@ -21,7 +21,8 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 		}
 	}
 	if len(detail.Left) > 0 {
-		lines = append(lines, "left the job with this run: "+c.joinNamesUnlessWide(detail.Left, maxNamesListed))
+		lines = append(lines, "left the job with this run: "+c.joinNamesUnlessWide(detail.Left, maxNamesListed)+
+			"; see: "+commandHint("jobs targets", r.Job))
 	}
 	if len(detail.Joined) > 0 {
 		lines = append(lines, "joined the job with this run: "+c.joinNamesUnlessWide(detail.Joined, maxNamesListed))
