@@ -40,6 +40,7 @@ func (tc *testCluster) assertLastRunHas(job, want string) {
 	}
 }
 
+// A silent machine without data leaves an edited job, but stays in another job that has had those targets all along.
 func TestEditOfTargetsAffectsOnlyItsOwnJob(t *testing.T) {
 	withFleetCluster(t, []string{"a"}, "",
 		func(tc *testCluster, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
@@ -56,8 +57,8 @@ func TestEditOfTargetsAffectsOnlyItsOwnJob(t *testing.T) {
 			const same = "G@role:db"
 			tc.runJobsOn(map[string]string{"by-data": same, "by-id": same, "untouched": same, "new": same})
 
-			tc.assertLastRunHas("by-data", "db07 db19 web-12")
-			tc.assertLastRunHas("by-id", "db07 db19")
+			tc.assertLastRunHas("by-data", "db07")
+			tc.assertLastRunHas("by-id", "db07")
 			tc.assertLastRunHas("untouched", "db07 db19")
 			tc.assertLastRunHas("new", "db07")
 		})
