@@ -223,7 +223,7 @@ func runDetachedWrapper(
 	defer cancel()
 
 	minion := spawn.FindSaltMinion(opts.Machine, opts.SaltKey)
-	executor := spawn.NewLocalExecutor(ctx, launchName, opts.State, minion, log)
+	executor := spawn.NewLocalExecutor(ctx, launchName, opts.State, opts.readyFD != 0, minion, log)
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
 	var minionReloaded <-chan struct{}

@@ -77,15 +77,16 @@ type LocalExecutor struct {
 // NewLocalExecutor returns the executor for a wrapper's background process. Call it only once, because it also changes
 // the calling process: it protects the process from the OOM killer, and moves it to its own systemd unit.
 //
-// launchID becomes part of the unit's name. stateDir is the wrapper's directory for its own files.
+// launchID becomes part of the unit's name. stateDir is the wrapper's directory for its own files. isSuccessor
+// says whether another wrapper has started this one.
 func NewLocalExecutor(
-	ctx context.Context, launchID, stateDir string, minion SaltMinion, log *slog.Logger,
+	ctx context.Context, launchID, stateDir string, isSuccessor bool, minion SaltMinion, log *slog.Logger,
 ) *LocalExecutor {
 	return &LocalExecutor{
 		ChildCommand: selfReexecCommand(),
 		Env:          withUTF8Locale(os.Environ()),
 		usePtrace:    !procfs.MayHaveSystemCallFilter(),
-		oomScore:     lowerOOMScore(),
+		oomScore:     lowerOOMScore(isSuccessor),
 		unitReady:    moveToOwnSystemdUnit(ctx, launchID, log),
 		minion:       minion,
 		stateDir:     stateDir,

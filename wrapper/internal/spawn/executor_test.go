@@ -176,6 +176,30 @@ func TestCommandGetsOriginalOOMScore(t *testing.T) {
 	}
 }
 
+// "make test-kernel" checks the scores on a real kernel, where a wrapper can lower its own.
+func TestSuccessorFindsScoreOfMinion(t *testing.T) {
+	tests := []struct {
+		name, own, passedOn string
+		isSuccessor         bool
+		want                string
+	}{
+		{"first wrapper", "100", "", false, "100"},
+		{"first wrapper of a protected minion", "-900", "", false, "-900"},
+		{"successor", "-900", "100", true, "100"},
+		{"successor of an old wrapper", "-900", "", true, "0"},
+		{"successor of a wrapper that couldn't lower its score", "100", "", true, "100"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			t.Setenv(oomScoreEnv, test.passedOn)
+
+			if got := findMinionOOMScore(test.own, test.isSuccessor); got != test.want {
+				t.Errorf("score = %s, want %s", got, test.want)
+			}
+		})
+	}
+}
+
 // The signals that the wrapper handles must still be able to end a command. Signals that the test's caller ignores,
 // such as SIGHUP under nohup, are inherited as usual.
 func TestCommandDoesNotIgnoreSignals(t *testing.T) {

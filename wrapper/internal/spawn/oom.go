@@ -1,8 +1,11 @@
 package spawn
 
 import (
+	"cmp"
 	"os"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 const (
@@ -11,18 +14,27 @@ const (
 	// wrapperOOMScore makes the kernel kill almost any other process before the wrapper when memory runs out. If the
 	// wrapper died, the results of its runs would be lost.
 	wrapperOOMScore = "-900"
+	// oomScoreEnv passes the minion's score on to a wrapper's successors, which inherit the lowered one. Like all
+	// variables with that prefix, it doesn't reach commands.
+	oomScoreEnv = wire.MinionEnvPrefix + "OOM_SCORE"
 )
 
-// lowerOOMScore protects the wrapper from the kernel's out-of-memory killer. It returns the wrapper's original score,
-// so that commands can be given that score again. It returns "" if the score could not be changed.
-func lowerOOMScore() (original string) {
-	b, err := os.ReadFile(oomScorePath)
-	if err != nil {
+// lowerOOMScore protects the wrapper from the kernel's out-of-memory killer. It returns the score for commands, or ""
+// if they can keep the wrapper's.
+func lowerOOMScore(isSuccessor bool) (commandScore string) {
+	found, err := os.ReadFile(oomScorePath)
+	if err != nil || os.WriteFile(oomScorePath, []byte(wrapperOOMScore), 0) != nil {
 		return ""
 	}
-	original = strings.TrimSpace(string(b))
-	if os.WriteFile(oomScorePath, []byte(wrapperOOMScore), 0) != nil {
-		return "" // nothing to restore
+	commandScore = findMinionOOMScore(strings.TrimSpace(string(found)), isSuccessor)
+	_ = os.Setenv(oomScoreEnv, commandScore) // the name and the value are valid
+	return commandScore
+}
+
+// findMinionOOMScore returns the score of the process that started the first wrapper, given this wrapper's own.
+func findMinionOOMScore(own string, isSuccessor bool) string {
+	if isSuccessor && own == wrapperOOMScore {
+		return cmp.Or(os.Getenv(oomScoreEnv), "0") // older wrappers don't pass it on
 	}
-	return original
+	return own
 }

@@ -37,6 +37,7 @@ func printPtraceUseUnderFilter() int {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // keeps the process in its systemd unit
-	fmt.Println("uses ptrace:", NewLocalExecutor(ctx, "", "", SaltMinion{}, slog.New(slog.DiscardHandler)).usePtrace)
+	executor := NewLocalExecutor(ctx, "", "", false, SaltMinion{}, slog.New(slog.DiscardHandler))
+	fmt.Println("uses ptrace:", executor.usePtrace)
 	return 0
 }
