@@ -30,6 +30,7 @@ require (
 	github.com/coreos/go-systemd/v22 v22.7.0 // readiness and watchdog messages
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // tests: logins of the mail server
 	github.com/emersion/go-smtp v0.26.0 // tests: a mail server
+	github.com/godbus/dbus/v5 v5.2.4 // asks systemd for a wrapper's scope, also without a bus
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
 	github.com/spf13/pflag v1.0.10 // flags
 	github.com/teambition/rrule-go v1.8.2 // parses the rules of recurring iCalendar events; tests compare with its expansion

@@ -72,6 +72,11 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 			report.SaltCallError = err.Error()
 		}
 	}
+	if os.Geteuid() == 0 { // other users' wrappers usually stay in the minion's unit
+		if err := spawn.EnterOwnScope(context.Background(), modeCheck); err != nil {
+			report.ScopeError = err.Error()
+		}
+	}
 
 	if err := printCheckReport(&report, *asJSON, streams.Out); err != nil {
 		return err
@@ -98,6 +103,9 @@ func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) erro
 	}
 	if logs := report.Logs; logs != nil {
 		lines = append(lines, reportLine{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
+	}
+	if report.ScopeError != "" {
+		lines = append(lines, reportLine{"systemd", "scope", report.ScopeError})
 	}
 	for _, gateway := range report.Gateways {
 		text := fmt.Sprintf("%s after %d ms", gateway.Result, gateway.Millis)

@@ -95,6 +95,11 @@ func (c *machineChecker) checkWrapperReport() {
 		c.addProblem(api.LevelWarn, "salt-call", "install salt-call next to salt-minion",
 			"jobs with function or pillar secrets can't run: %s", oneLineExcerpt(report.SaltCallError))
 	}
+	if report.ScopeError != "" {
+		c.addProblem(api.LevelWarn, "systemd", "find out why this fails there: systemd-run --scope true",
+			"the wrapper gets no unit of its own, so a restart of the minion may kill commands: %s",
+			oneLineExcerpt(report.ScopeError))
+	}
 	c.checkGateways(report.Gateways)
 	if !c.simulated { // a simulated machine has the node's own clock
 		c.checkClock(time.UnixMilli(report.Millis))

@@ -130,7 +130,10 @@ func TestDiagnoseMachines(t *testing.T) {
 			"logs": func(u *wire.CheckReport) {
 				u.Logs = &wire.DirCheckResult{Path: "/l", Error: "permission denied"}
 			},
-			"state": func(u *wire.CheckReport) { u.State.Error = "read-only file system" },
+			"state": func(u *wire.CheckReport) {
+				u.State.Error = "read-only file system"
+				u.ScopeError = "access denied"
+			},
 			"cutoff": func(u *wire.CheckReport) {
 				u.Gateways[0] = wire.DialCheckResult{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
 				u.Gateways[1] = wire.DialCheckResult{URL: "wss://b", Result: wire.DialPinMismatch}
@@ -212,7 +215,8 @@ func TestDiagnoseMachines(t *testing.T) {
 				"warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for "+
 					"the minion's user")
 			assertHasPrefixes(t, checkLines(&h, "state"),
-				"fail state: the wrapper can't write its state to /s: read-only file system")
+				"fail state: the wrapper can't write its state to /s: read-only file system",
+				"warn systemd: the wrapper gets no unit of its own, so a restart of the minion may kill commands")
 			assertHasPrefixes(t, checkLines(&h, "cutoff"),
 				"fail gateway: cutoff can't reach wss://a: timeout after 6000 ms",
 				"fail gateway: cutoff can't reach wss://b: pin-mismatch")

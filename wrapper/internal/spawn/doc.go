@@ -8,7 +8,7 @@
 //
 // The package starts these goroutines:
 //   - One for each process that is stopped with ptrace. It exits when Exec or Close is called.
-//   - One in [NewLocalExecutor], which moves the wrapper to its own systemd unit. It exits within two seconds.
+//   - A few for each request to systemd, as in [NewLocalExecutor]. They exit within two seconds.
 //   - One for each read of a secret or check of a directory. It is abandoned if the file system hangs.
 //   - A few in [SaltFunctionMain], which end with its process.
 package spawn

@@ -1,14 +1,12 @@
 package spawn
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -35,12 +33,8 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
 	defer cancel()
 	unit := commandUnitName(spec.Run, pid)
-	out, err := startSystemdScope(ctx, unit, strconv.Itoa(pid), properties...)
-	if err == nil {
-		err = awaitProcessInUnit(ctx, strconv.Itoa(pid), unit)
-	}
-	if err != nil {
-		return fmt.Errorf("set limits for memory and cpus: %w: %s", err, bytes.TrimSpace(out))
+	if err := moveToNewScope(ctx, unit, pid, properties); err != nil {
+		return fmt.Errorf("set limits for memory and cpus: %w", err)
 	}
 
 	// In some containers, systemd accepts limits that have no effect. So check that the kernel enforces them.
@@ -56,18 +50,14 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	return nil
 }
 
-// cgroupProperties returns the properties of a systemd unit that enforce a job's memory and cpus limits. Each property
-// is a name, a D-Bus type ("t" is uint64) and a value.
-func cgroupProperties(limits saltpeter.Limits) [][]string {
-	var properties [][]string
+// cgroupProperties returns the properties of a systemd unit that enforce a job's memory and cpus limits.
+func cgroupProperties(limits saltpeter.Limits) (properties []unitProperty) {
 	if maxBytes, ok := limits[saltpeter.LimitMemory]; ok {
-		properties = append(properties,
-			[]string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)},
-			[]string{"MemorySwapMax", "t", "0"})
+		properties = []unitProperty{{"MemoryMax", uint64(maxBytes)}, {"MemorySwapMax", uint64(0)}}
 	}
 	if milliCPUs, ok := limits[saltpeter.LimitCPUs]; ok {
 		microsPerSecond := milliCPUs * 1000
-		properties = append(properties, []string{"CPUQuotaPerSecUSec", "t", strconv.FormatInt(microsPerSecond, 10)})
+		properties = append(properties, unitProperty{"CPUQuotaPerSecUSec", uint64(microsPerSecond)})
 	}
 	return properties
 }

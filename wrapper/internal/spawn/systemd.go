@@ -2,21 +2,23 @@ package spawn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/godbus/dbus/v5"
+
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// This file puts a running process into a systemd unit of its own. Such a unit is called a scope. It is created with
-// busctl, which calls systemd's D-Bus interface from the command line.
+// This file puts a running process into a systemd unit of its own. Such a unit is called a scope. The request is the
+// same as that of `systemd-run --scope`, and takes the same way.
 
 const (
 	// systemdDir is a directory that exists if and only if systemd is running.
@@ -32,86 +34,100 @@ const (
 // it is.
 func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
 	done := make(chan struct{})
-	if _, err := os.Stat(systemdDir); err != nil {
-		close(done)
-		return done
-	}
 	go func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
-		defer cancel()
-		pid := strconv.Itoa(os.Getpid())
-		unit := fmt.Sprintf("sp_wrapper-%s-%s.scope", launch, pid)
-		out, err := startSystemdScope(ctx, unit, pid)
-		if err != nil {
-			log.Info("staying in the caller's systemd unit", "err", err, "text", string(bytes.TrimSpace(out)))
-			return
+		if err := EnterOwnScope(ctx, launch); err != nil {
+			log.Info("staying in the caller's systemd unit", "err", err)
 		}
-		_ = awaitProcessInUnit(ctx, "self", unit)
 	}()
 	return done
 }
 
-// oomPolicyContinue is the property that keeps a systemd unit running when the kernel kills one of its processes for
-// lack of memory. By default systemd would stop the whole unit, possibly before the wrapper has reported the result.
-var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
-
-// collectIfFailed makes systemd forget a scope that has failed, as one does whose process exits too early. The host
-// would otherwise stay "degraded".
-var collectIfFailed = []string{"CollectMode", "s", "inactive-or-failed"}
-
-// startSystemdScope asks systemd to create a scope that contains the process pid, and returns the output of busctl.
-// Each property is a name, a D-Bus type and a value.
-func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ...[]string) ([]byte, error) {
-	start := func(properties [][]string) ([]byte, error) {
-		cmd := exec.CommandContext(ctx, "busctl", busctlArgsToStartScope(unit, pid, properties)...)
-		return bounded.CombinedOutput(cmd)
+// EnterOwnScope moves this process into a new scope, whose name includes label. It does nothing without systemd.
+func EnterOwnScope(ctx context.Context, label string) error {
+	if _, err := os.Stat(systemdDir); err != nil {
+		return nil //nolint:nilerr // without systemd, there is no unit to leave
 	}
-
-	// Scopes support CollectMode since systemd 236, and OOMPolicy since 253.
-	for _, newer := range [][][]string{{collectIfFailed, oomPolicyContinue}, {collectIfFailed}} {
-		if out, err := start(slices.Concat(extraProperties, newer)); err == nil {
-			return out, nil
-		}
-	}
-	return start(extraProperties)
+	ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
+	defer cancel()
+	return moveToNewScope(ctx, fmt.Sprintf("sp_wrapper-%s-%d.scope", label, os.Getpid()), os.Getpid(), nil)
 }
 
-// busctlArgsToStartScope returns the busctl arguments that create a systemd scope for the process pid. They make the
-// same call as `systemd-run --scope`.
-func busctlArgsToStartScope(unit, pid string, extraProperties [][]string) []string {
-	bus := "--system"
-	if os.Geteuid() != 0 {
-		bus = "--user"
-	}
+// unitProperty is a setting of a systemd unit. The Go type of its value must match the setting's D-Bus type.
+type unitProperty struct {
+	Name  string
+	Value any
+}
 
-	// Each property is a name, a D-Bus type and a value. An array value starts with its length.
-	properties := [][]string{
-		{"Description", "s", "Saltpeter command"},
-		{"PIDs", "au", "1", pid},
+// moveToNewScope asks systemd to create a scope with the given limits, and waits until the process is in it.
+func moveToNewScope(ctx context.Context, unit string, pid int, limits []unitProperty) error {
+	conn, err := connectToSystemd(ctx)
+	if err != nil {
+		return fmt.Errorf("connect to systemd: %w", err)
+	}
+	defer conn.Close()
+
+	manager := conn.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
+	for _, properties := range scopePropertySets(pid, limits) {
+		const mode = "fail" // don't replace a conflicting systemd job
+		var noAuxiliaryUnits []struct {
+			Name       string
+			Properties []unitProperty
+		}
+		err = manager.CallWithContext(ctx, "org.freedesktop.systemd1.Manager.StartTransientUnit", 0,
+			unit, mode, properties, noAuxiliaryUnits).Err
+		if err == nil {
+			return awaitProcessInUnit(ctx, pid, unit)
+		}
+	}
+	return fmt.Errorf("start %s: %w", unit, err)
+}
+
+// scopePropertySets returns the properties of a scope, followed by the subsets that older versions of systemd accept.
+func scopePropertySets(pid int, limits []unitProperty) [][]unitProperty {
+	all := slices.Concat(limits, []unitProperty{
+		{"Description", "Saltpeter command"},
+		{"PIDs", []uint32{uint32(pid)}},
 		// With this order, a shutdown stops the scope while the network is still up. The command's result can then
 		// reach a node, and the shutdown doesn't wait for a disconnected wrapper.
-		{"After", "as", "1", "network.target"},
-	}
-	properties = append(properties, extraProperties...)
+		{"After", []string{"network.target"}},
+		// Since systemd 236: forget a scope that has failed, as one does whose process exits too early. The host would
+		// otherwise stay "degraded".
+		{"CollectMode", "inactive-or-failed"},
+		// Since systemd 253: keep the scope when the kernel kills one of its processes for lack of memory. By default
+		// systemd would stop it, possibly before the wrapper has reported the result.
+		{"OOMPolicy", "continue"},
+	})
+	return [][]unitProperty{all, all[:len(all)-1], all[:len(all)-2]}
+}
 
-	args := []string{
-		bus, "--quiet", "call",
-		"org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager",
-		"StartTransientUnit", "ssa(sv)a(sa(sv))", // the method, and the types of its four arguments
-		unit,
-		"fail", // the mode: don't replace a conflicting systemd job
-		strconv.Itoa(len(properties)),
+// connectToSystemd prefers systemd's own socket, because a lean installation has no bus. The connection ends with ctx.
+func connectToSystemd(ctx context.Context) (*dbus.Conn, error) {
+	runtimeDir := "/run"
+	bus := cmp.Or(os.Getenv("DBUS_SYSTEM_BUS_ADDRESS"), "unix:path=/run/dbus/system_bus_socket")
+	if os.Geteuid() != 0 {
+		runtimeDir = dbus.EscapeBusAddressValue(os.Getenv("XDG_RUNTIME_DIR"))
+		bus = cmp.Or(os.Getenv("DBUS_SESSION_BUS_ADDRESS"), "unix:path="+runtimeDir+"/bus")
 	}
-	args = append(args, slices.Concat(properties...)...)
-	return append(args, "0") // no auxiliary units
+
+	conn, directErr := dbus.Dial("unix:path="+runtimeDir+"/systemd/private", dbus.WithContext(ctx))
+	if directErr == nil {
+		if directErr = conn.Auth(nil); directErr == nil {
+			return conn, nil
+		}
+	}
+	conn, err := dbus.Connect(bus, dbus.WithContext(ctx))
+	if err != nil {
+		return nil, errors.Join(directErr, err)
+	}
+	return conn, nil
 }
 
 // awaitProcessInUnit waits until systemd has moved the process into the unit, which may happen some time after the
-// request. pid may be "self".
-func awaitProcessInUnit(ctx context.Context, pid, unit string) error {
+// request.
+func awaitProcessInUnit(ctx context.Context, pid int, unit string) error {
 	for {
-		cgroups, err := os.ReadFile("/proc/" + pid + "/cgroup")
+		cgroups, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
 		if err != nil || bytes.Contains(cgroups, []byte(unit)) {
 			return err
 		}

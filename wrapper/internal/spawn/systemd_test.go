@@ -1,48 +1,33 @@
 package spawn
 
 import (
-	"os"
-	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // An OOM kill of one process must not stop the rest of the command. If systemd is too old for OOMPolicy, the unit must
-// be created without it.
-func TestStartUnitSetsOOMPolicy(t *testing.T) {
-	const common = "Description s Saltpeter command PIDs au 1 7 After as 1 network.target " +
-		"CollectMode s inactive-or-failed"
-	const withPolicy = " 5 " + common + " OOMPolicy s continue 0"
-	const withoutPolicy = " 4 " + common + " 0"
-	for name, tt := range map[string]struct {
-		busctl string
-		want   []string
-	}{
-		"new": {"", []string{withPolicy}},
-		"old": {`case "$*" in *OOMPolicy*) echo "unknown property" >&2; exit 1;; esac`,
-			[]string{withPolicy, withoutPolicy}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			calls := filepath.Join(dir, "calls")
-			script := "#!/bin/sh\necho \"$*\" >> " + calls + "\n" + tt.busctl + "\n"
-			if err := os.WriteFile(filepath.Join(dir, "busctl"), []byte(script), 0o700); err != nil {
-				t.Fatal(err)
-			}
-			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-			if out, err := startSystemdScope(t.Context(), "x.scope", "7"); err != nil {
-				t.Fatalf("startSystemdScope failed: %v: %s", err, out)
-			}
-			text, err := os.ReadFile(calls)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := strings.Split(strings.TrimSpace(string(text)), "\n")
-			for i, want := range tt.want {
-				if len(got) != len(tt.want) || !strings.HasSuffix(got[i], " x.scope fail"+want) {
-					t.Fatalf("calls = %q, want suffixes %q", got, tt.want)
-				}
-			}
-		})
+// be created without it, but never without its limits. "make test-kernel" and "make test-production" use real systemd.
+func TestScopeFallsBackOnOlderProperties(t *testing.T) {
+	limits := cgroupProperties(saltpeter.Limits{saltpeter.LimitMemory: 1 << 20, saltpeter.LimitCPUs: 500})
+	required := []string{"MemoryMax", "MemorySwapMax", "CPUQuotaPerSecUSec", "Description", "PIDs", "After"}
+	want := [][]string{
+		slices.Concat(required, []string{"CollectMode", "OOMPolicy"}),
+		slices.Concat(required, []string{"CollectMode"}),
+		required,
+	}
+
+	sets := scopePropertySets(7, limits)
+
+	hasName := func(p unitProperty, name string) bool { return p.Name == name }
+	hasNames := func(set []unitProperty, names []string) bool { return slices.EqualFunc(set, names, hasName) }
+	if !slices.EqualFunc(sets, want, hasNames) {
+		t.Errorf("properties = %v, want %v", sets, want)
+	}
+	if got := dbus.SignatureOf(sets[0]).String(); got != "a(sv)" {
+		t.Errorf("the properties have the D-Bus type %s, want a(sv)", got)
 	}
 }
