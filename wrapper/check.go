@@ -238,6 +238,8 @@ func classifyDialError(err error) string {
 		return wire.DialPinMismatch
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return wire.DialRefused
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH), errors.Is(err, os.ErrPermission):
+		return wire.DialNoRoute // with IPv6, a firewall's rejection is EACCES
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded),
 		errors.Is(err, syscall.ETIMEDOUT):
 		return wire.DialTimeout

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +57,18 @@ func TestHelp(t *testing.T) {
 	if code != 1 || out.Len() > 0 || stderr.String() != usage {
 		t.Errorf("no arguments: code %d, stdout %q, stderr %q, want 1 and the usage on stderr",
 			code, out.String(), stderr.String())
+	}
+}
+
+func TestRejectionByNetworkIsNoRoute(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EACCES} {
+		t.Run(errno.Error(), func(t *testing.T) {
+			err := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", errno)}
+
+			if got := classifyDialError(err); got != wire.DialNoRoute {
+				t.Errorf("result = %s, want %s", got, wire.DialNoRoute)
+			}
+		})
 	}
 }
 

@@ -10,6 +10,9 @@ const (
 	DialRefused = "refused"
 	// DialTimeout means that the gateway did not respond. The cause may be a firewall, a hung node or a wrong address.
 	DialTimeout = "timeout"
+	// DialNoRoute means that the network rejected the connection. The cause may be a firewall, a missing route or a
+	// host that is down.
+	DialNoRoute = "no-route"
 	// DialPinMismatch means that the gateway's certificate is not the expected one. It belongs to another cluster, or
 	// to another key of this cluster.
 	DialPinMismatch = "pin-mismatch"
