@@ -61,9 +61,10 @@ func (e *LocalExecutor) saltFunctionArgv(spec *saltpeter.CommandSpec) []string {
 	})
 
 	// A shell splits the function's text into words and expands its variables, and then replaces itself with this
-	// program. The arguments after the script become $0 and $1. The option -f turns off globbing.
+	// program. The arguments after the script become $0 and $1. The option -f turns off globbing, and +B
+	// the expansion of braces where /bin/sh is Bash. Other shells reject +B.
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
-	script := `exec "$0" ` + SaltFunctionMode + ` "$1" ` + spec.Function
+	script := `command set +B 2> /dev/null; exec "$0" ` + SaltFunctionMode + ` "$1" ` + spec.Function
 	return []string{"/bin/sh", "-fc", script, self, string(job)}
 }
 

@@ -2,11 +2,13 @@ package spawn
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // executorWithSaltCall returns an executor that finds a fake salt-call, which runs the given shell script.
@@ -97,6 +99,25 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			}
 			if left, _ := os.ReadDir(tempDir); len(left) > 0 {
 				t.Errorf("%s was left behind", left[0].Name())
+			}
+		})
+	}
+}
+
+// /bin/sh is Bash on RHEL and SUSE.
+func TestFunctionKeepsBracesInEveryShell(t *testing.T) {
+	for _, shell := range []string{"sh", "bash"} {
+		t.Run(shell, func(t *testing.T) {
+			argv := newTestExecutor().saltFunctionArgv(&saltpeter.CommandSpec{Function: "test.arg x={a:1,b:2}"})
+			argv[3] = testenv.RequireProgram(t, "echo") // in place of sp_wrapper
+			cmd := exec.Command(testenv.RequireProgram(t, shell))
+			cmd.Args = argv
+
+			out, err := cmd.CombinedOutput()
+
+			got := string(out)
+			if err != nil || !strings.HasPrefix(got, "function ") || !strings.HasSuffix(got, " test.arg x={a:1,b:2}\n") {
+				t.Errorf("arguments = %q (%v), want the braces unchanged", got, err)
 			}
 		})
 	}
