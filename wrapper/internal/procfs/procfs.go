@@ -49,6 +49,8 @@ type Stat struct {
 	CPUTime time.Duration
 	// Parent, Group and Session are the IDs of the parent process, the process group and the session.
 	Parent, Group, Session int
+	// ExitStatus is the wait status of a zombie.
+	ExitStatus unix.WaitStatus
 
 	threads int
 }
@@ -77,6 +79,7 @@ func parseStat(b []byte) (Stat, error) {
 		lastCPUField   = 14
 		threadsField   = 17
 		startTimeField = 19
+		exitCodeField  = 49
 	)
 
 	// The name is in parentheses, and may itself contain spaces and parentheses.
@@ -96,6 +99,10 @@ func parseStat(b []byte) (Stat, error) {
 
 	stat := Stat{State: fields[stateField][0], Parent: parent, Group: group, Session: session, StartTime: startTime}
 	stat.threads, _ = strconv.Atoi(fields[threadsField])
+	if len(fields) > exitCodeField {
+		status, _ := strconv.ParseUint(fields[exitCodeField], 10, 32)
+		stat.ExitStatus = unix.WaitStatus(status)
+	}
 	for _, field := range fields[firstCPUField : lastCPUField+1] {
 		ticks, _ := strconv.ParseInt(field, 10, 64)
 		stat.CPUTime += time.Duration(ticks) * clockTick

@@ -247,7 +247,6 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 		{"ready, and then too late", `\0too late`, ErrTooLate.Error()},
 		{"ready, and then refused by the kernel", `\0execute: denied`, "execute: denied"},
 		{"no directory", "change directory", "change directory"},
-		{"nothing", "", "child process died before executing the command"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			executor := &LocalExecutor{
@@ -265,6 +264,30 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 			}
 			if got != tt.want {
 				t.Errorf("%q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+func TestExecSaysWhyChildDied(t *testing.T) {
+	tests := []struct{ name, script, want string }{
+		{"crash", "echo fatal error: out of memory; echo stack; exit 2", "exit code 2: fatal error: out of memory"},
+		{"signal", "kill -9 $$", "killed"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			executor := &LocalExecutor{ChildCommand: []string{"/bin/sh", "sh", "-c", "read -r _ <&3; " + test.script}}
+			p, err := executor.Prepare(t.Context(), newSpec("true"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer p.Reap()
+			defer p.Close()
+
+			err = p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin)
+
+			if want := "child process died before executing the command: " + test.want; fmt.Sprint(err) != want {
+				t.Errorf("got %q, want %q", err, want)
 			}
 		})
 	}

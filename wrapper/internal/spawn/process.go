@@ -69,7 +69,23 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	case ready:
 		return nil
 	}
-	return errors.Join(errors.New("child process died before executing the command"), writeErr, err)
+	died := errors.New("child process died before executing the command: " + p.describeExit())
+	return errors.Join(died, writeErr, err)
+}
+
+// describeExit waits for a helper process that has closed its pipes. It returns the exit status, and the first line of
+// the output, where Go's runtime explains a crash.
+func (p *localProcess) describeExit() string {
+	p.Wait()
+	stat, _ := procfs.ReadStat(p.proc.Pid)
+	text := fmt.Sprint("exit code ", stat.ExitStatus.ExitStatus())
+	if stat.ExitStatus.Signaled() {
+		text = stat.ExitStatus.Signal().String()
+	}
+	output := make([]byte, 256)
+	n, _ := p.ReadRest(output)
+	firstLine, _, _ := strings.Cut(string(output[:n]), "\n")
+	return strings.TrimSuffix(text+": "+firstLine, ": ")
 }
 
 // Read implements Process.
