@@ -71,7 +71,8 @@ type Bridge struct {
 	mu       sync.Mutex     // guards the fields below
 	current  *bridgeProcess // nil while no process is ready
 	startErr error          // why there is no process; nil while one is running or starting
-	changed  chan struct{}  // closed and replaced whenever current or startErr is set
+	exitErr  error          // why the last process that was ready has ended
+	changed  chan struct{}  // closed and replaced whenever one of those is set
 }
 
 var _ Master = (*Bridge)(nil)
@@ -119,6 +120,10 @@ func (b *Bridge) Run(ctx context.Context) error {
 		if ready {
 			// The process had been working, so callers wait for the restart instead of failing.
 			lastLoggedErr = ""
+			b.mu.Lock()
+			b.exitErr = err
+			b.wakeWaitingCalls()
+			b.mu.Unlock()
 			b.opts.Logger.Warn("bridge to salt ended, starting it again",
 				"master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
 
@@ -184,6 +189,7 @@ func (b *Bridge) waitForProcess(ctx context.Context) (*bridgeProcess, error) {
 		b.mu.Lock()
 		p := b.current
 		startErr := b.startErr
+		exitErr := b.exitErr
 		changed := b.changed
 		b.mu.Unlock()
 
@@ -197,6 +203,9 @@ func (b *Bridge) waitForProcess(ctx context.Context) (*bridgeProcess, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			if exitErr != nil {
+				return nil, fmt.Errorf("%w: the bridge ended: %w", ErrUnreachable, exitErr)
+			}
 			return nil, fmt.Errorf("%w: the bridge has not started yet: %w", ErrUnreachable, ctx.Err())
 		}
 	}

@@ -2,7 +2,7 @@
 
 The node runs this script in the Python interpreter that Salt is installed in, and passes the master's configuration
 directory as the only argument. The script needs only the standard library and Salt, and works with Salt 3006, 3007
-and 3008. It exits when stdin is closed.
+and 3008, on Python 3.6 or newer. It exits when stdin is closed.
 
 Requests arrive on stdin. Responses and events go to stdout, and log records go to stderr. Each request, response and
 event is one JSON object on its own line ("->" is sent by the node, "<-" by the bridge):
@@ -39,8 +39,10 @@ import socket
 import sys
 import threading
 import time
+import traceback
 
 PROTOCOL = 1
+CLOCK_BOOTTIME = 7          # Python 3.6 has no name for it
 PUBLISH_THREADS = 8
 READ_THREADS = 4
 MAX_TRACKED_JOBS = 20000    # jobs whose returns are forwarded to the node
@@ -449,7 +451,7 @@ class Bridge:
             response["ok"] = getattr(self, "op_" + request["op"])(request)
         except Refusal as err:
             response.update(error=str(err), **{"class": err.error_class})
-        except Exception as err:    # report any exception from Salt to the node, and keep running
+        except (Exception, SystemExit) as err:  # report any exception from Salt to the node, and keep running
             response.update(error="%s: %s" % (type(err).__name__, err), **{"class": classify_error(err)})
             log.debug("request failed", exc_info=True)
         self.writer.send(**response)
@@ -626,7 +628,7 @@ def salt_target(target_type, text):
 
 def seconds_left(request):
     """Return the number of seconds until a request expires."""
-    return request["expires"] - time.clock_gettime(time.CLOCK_BOOTTIME)
+    return request["expires"] - time.clock_gettime(CLOCK_BOOTTIME)
 
 
 def check_not_expired(request):
@@ -710,7 +712,7 @@ class EventBusListener(threading.Thread):
 
 def serve(bridge):
     """Dispatch requests to worker threads until stdin is closed. The "" queue takes all requests that read files."""
-    queues = {"publish": queue.SimpleQueue(), "health": queue.SimpleQueue(), "": queue.SimpleQueue()}
+    queues = {"publish": queue.Queue(), "health": queue.Queue(), "": queue.Queue()}
     for op, count in (("publish", PUBLISH_THREADS), ("health", 1), ("", READ_THREADS)):
         for _ in range(count):
             threading.Thread(target=_run_worker, args=(bridge, queues[op]), daemon=True).start()
@@ -740,6 +742,9 @@ def main():
     bus.start()
     try:
         serve(Bridge(config, writer, log_handler, bus))
+    except BaseException:   # the node reports the last line
+        traceback.print_exc()
+        os._exit(1)
     finally:
         os._exit(0)     # don't wait for threads, which may be blocked on a dead master
 

@@ -2,6 +2,7 @@ package saltclient
 
 import (
 	"bufio"
+	"cmp"
 	"io"
 	"log/slog"
 	"strings"
@@ -28,13 +29,14 @@ type logForwarder struct {
 	dropped int        // lines dropped since the last one that was logged
 }
 
-// forwardLines logs each line from r until reading fails. It truncates long lines.
-func (f *logForwarder) forwardLines(r io.Reader, master string) {
+// forwardLines logs each line from r until reading fails. It truncates long lines. It returns the last line, in which
+// Python names the exception that has ended it.
+func (f *logForwarder) forwardLines(r io.Reader, master string) (lastLine string) {
 	lines := bufio.NewReaderSize(r, maxLogLineBytes)
 	for {
 		line, truncated, err := lines.ReadLine()
 		if err != nil {
-			return
+			return lastLine
 		}
 
 		text := string(line)
@@ -42,6 +44,7 @@ func (f *logForwarder) forwardLines(r io.Reader, master string) {
 			text += "…"
 		}
 		f.logLine(master, text)
+		lastLine = cmp.Or(strings.TrimSpace(text), lastLine)
 
 		// Discard the rest of a long line.
 		for truncated && err == nil {

@@ -85,13 +85,10 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 		onReady()
 	}
 
-	stderrDone := make(chan struct{})
+	lastStderrLine := make(chan string, 1)
 	stdoutDone := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() {
-		defer close(stderrDone)
-		p.bridge.saltLog.forwardLines(stderr, p.bridge.opts.Name)
-	})
+	wg.Go(func() { lastStderrLine <- p.bridge.saltLog.forwardLines(stderr, p.bridge.opts.Name) })
 	wg.Go(func() { p.writeRequests(stdin) })
 	wg.Go(func() { p.supervise(ctx, stdin, hello) })
 	wg.Go(func() {
@@ -103,12 +100,15 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 	<-stdoutDone
 	// A process that has closed its stdout is useless. Give no reason, so that waitErr can explain the exit.
 	p.kill(nil)
-	<-stderrDone
-	waitErr := p.cmd.Wait()
+	lastLine := <-lastStderrLine
+	waitErr := cmp.Or(p.cmd.Wait(), errors.New("exit status 0"))
+	if lastLine != "" {
+		waitErr = fmt.Errorf("%w, after it printed: %s", waitErr, lastLine)
+	}
 	if wasReady {
 		onExit()
 	}
-	p.markExited(cmp.Or(waitErr, errors.New("ended")))
+	p.markExited(waitErr)
 	wg.Wait()
 	return wasReady, p.exitErr
 }

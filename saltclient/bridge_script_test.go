@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // startBridgeWithFakeSalt runs the real bridge.py on top of a fake Salt. patch is Python code that customizes the fake.
@@ -23,6 +25,46 @@ func startBridgeWithFakeSalt(t *testing.T, patch string) *Bridge {
 		t.Fatal(err)
 	}
 	return startBridge(t, string(fakeSalt)+patch+"\n"+bridgeScript, nil)
+}
+
+func TestEverySaltPythonRunsBridge(t *testing.T) {
+	testenv.ForEachSaltPython(t, func(t *testing.T, python string) {
+		out, err := exec.Command(os.Args[0], "-test.v", "-test.run=^TestBridge", "-python", python).CombinedOutput()
+
+		if err != nil || !strings.Contains(string(out), "--- PASS: TestBridgeTruncatesReturns") {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
+}
+
+func TestBridgeNamesExceptionThatEndsIt(t *testing.T) {
+	tests := []struct{ name, patch, want string }{
+		{
+			name:  "after its greeting",
+			patch: "class Queue(queue.Queue):\n    def __init__(self): raise LookupError('no queues')\nqueue.Queue = Queue",
+			want:  "exit status 1, after it printed: LookupError: no queues",
+		},
+		{
+			name:  "Salt exits in a request",
+			patch: "CkMinions.check_minions = lambda *_: sys.exit('bad configuration')",
+			want:  "SystemExit: bad configuration",
+		},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			b := startBridgeWithFakeSalt(t, test.patch)
+
+			// A call either meets the process as it exits, or ends while it waits for the next one.
+			var err error
+			for ctx := timeoutContext(t, testTimeout); ctx.Err() == nil; {
+				_, err = b.Resolve(timeoutContext(t, 50*time.Millisecond), allMinions)
+				if strings.Contains(fmt.Sprint(err), test.want) {
+					return
+				}
+			}
+			t.Errorf("Resolve = %v, want %q", err, test.want)
+		})
+	}
 }
 
 // Salt 3006 generates a new key for local users every time the master starts.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -28,7 +29,7 @@ def requests():
     for line in sys.stdin:
         yield json.loads(line)
 def seconds_left(r):
-    return r["expires"] - time.clock_gettime(time.CLOCK_BOOTTIME)
+    return r["expires"] - time.clock_gettime(7)  # CLOCK_BOOTTIME
 def send_hello(protocol=1):
     with open(sys.argv[1] + "/pids", "a") as f:
         f.write("%d\n" % os.getpid())
@@ -48,6 +49,8 @@ for r in requests():
         for m in r["text"]: send(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `
 
+var bridgePython = flag.String("python", "python3", "the interpreter for the tests of the bridge")
+
 // startBridge runs a Bridge until the test ends, with script in place of bridge.py.
 func startBridge(t *testing.T, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
@@ -57,7 +60,7 @@ func startBridge(t *testing.T, script string, log *bytes.Buffer) *Bridge {
 
 func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
-	python := testenv.RequireProgram(t, "python3")
+	python := testenv.RequireProgram(t, *bridgePython)
 	opts := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		script: script}
 	opts.timeouts = timeouts
@@ -268,6 +271,7 @@ func TestBridgeStartFailures(t *testing.T) {
 	}{
 		"protocol 2, this node 1":   {"send_hello(2)\nfor r in requests(): pass\n", time.Minute},
 		"ImportError: no salt here": {"send(event='fatal', error='ImportError: no salt here')\n", time.Minute},
+		"printed: SyntaxError":      {"def\n", time.Minute},
 		"exit status 9":             {"sys.exit(9)\n", time.Minute},
 		"salt did not load within":  {"time.sleep(3600)\n", time.Second},
 	} {

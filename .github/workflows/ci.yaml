@@ -22,4 +22,8 @@ jobs:
         with:
           fetch-depth: 0 # the version comes from the tags, and upgrades are tested from an older commit
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # .ci/needs installs the oldest and the newest Python of Salt with it
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run

@@ -1,6 +1,7 @@
 package spawn
 
 import (
+	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -102,6 +103,24 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			}
 		})
 	}
+}
+
+//go:embed testdata/fake_salt_call.py
+var fakeSaltCall string
+
+func TestEverySaltPythonRunsExecutor(t *testing.T) {
+	testenv.ForEachSaltPython(t, func(t *testing.T, python string) {
+		executor := executorWithSaltCall(t, "exec "+python+` -W error -c "$SCRIPT" "$@"`)
+		spec := &saltpeter.CommandSpec{
+			Run: "j_1", Function: "state.apply", Env: map[string]string{"SCRIPT": fakeSaltCall},
+		}
+
+		got, _ := runAndReadOutput(t, executor, spec)
+
+		if !strings.HasPrefix(got, "changed pkg.installed first\n") {
+			t.Errorf("output = %q, want the state that the executor has reported", got)
+		}
+	})
 }
 
 // /bin/sh is Bash on RHEL and SUSE.
