@@ -2,8 +2,11 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // problemsAtPath returns the problems reported for the key at path, one per line.
@@ -81,5 +84,19 @@ func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
 	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
 	if got := problemsAtPath(r, "j.command"); got != want {
 		t.Errorf("problems = %q, want the warning about a hidden pipe failure", got)
+	}
+}
+
+// Pipelines that check files with --strict must keep passing.
+func TestCommandWarnsAboutContainerWithoutFailingStrictCheck(t *testing.T) {
+	r := loadYAML("j: {schedule: never, targets: a, command: docker run --rm image}\n")
+
+	got := problemsAtPath(r, "j.command")
+
+	if !strings.HasPrefix(got, "warning: the container of docker run can outlive a timeout") {
+		t.Errorf("problems = %q, want the warning about the container", got)
+	}
+	if slices.ContainsFunc(r.Problems, func(p saltpeter.Problem) bool { return p.Ignored }) {
+		t.Error("the warning would fail --strict")
 	}
 }

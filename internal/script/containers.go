@@ -1,0 +1,41 @@
+package script
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// detachOptionPattern matches the options with which a container is meant to outlive the command, such as -d or -itd.
+var detachOptionPattern = regexp.MustCompile(`^(--detach(=true)?|-[it]*d[it]*)$`)
+
+// FindUnstoppedContainer returns "podman" or "docker" if the command runs a container without detaching it, but lacks
+// a name for it or a trap that could stop it. A shell runs a trap at once only during wait. Otherwise it returns "".
+func FindUnstoppedContainer(command string) (engine string) {
+	isName := func(arg string) bool { return arg == "--name" || strings.HasPrefix(arg, "--name=") }
+	for _, engine := range []string{"podman", "docker"} {
+		for _, args := range FindCalls(command, engine) {
+			if !isRunSubcommand(args) || slices.ContainsFunc(args, detachOptionPattern.MatchString) {
+				continue
+			}
+			canStop := len(FindCalls(command, "trap")) > 0 && len(FindCalls(command, "wait")) > 0
+			if !canStop || !slices.ContainsFunc(args, isName) {
+				return engine
+			}
+		}
+	}
+	return ""
+}
+
+// isRunSubcommand reports whether "run" follows only options, their values and the word "container".
+func isRunSubcommand(args []string) bool {
+	mayBeValue := false
+	for _, arg := range args {
+		isOption := strings.HasPrefix(arg, "-")
+		if arg == "run" || !(isOption || mayBeValue || arg == "container") {
+			return arg == "run"
+		}
+		mayBeValue = isOption && !strings.Contains(arg, "=")
+	}
+	return false
+}
