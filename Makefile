@@ -72,7 +72,7 @@ test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-
 	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 # With PKG, the tests themselves say what they lack.
-SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-ui)
+SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-pythons-ui)
 
 test-system: $(SYSTEM_NEEDS) ## run the tests that need root or other programs; PKG, RUN, TESTFLAGS
 	go test -tags system -vet=off -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))

@@ -78,8 +78,8 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	}
 	r.warnOfHiddenFailure(f, r.job.Command, "run")
 	if engine := script.FindUnstoppedContainer(r.job.Command); engine != "" {
-		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "give it a name, and stop it in a trap: spctl help stopping",
-			"the container of %s run can outlive a timeout or kill, and the next run then starts a second one", engine)
+		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "stop it by name in a trap: spctl help stopping",
+			"the container of %s run can outlive a timeout or kill", engine)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
 		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)

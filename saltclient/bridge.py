@@ -673,7 +673,7 @@ class EventBusListener(threading.Thread):
         while True:
             try:
                 self._listen()
-            except Exception as err:    # Salt can raise any exception when the master stops
+            except (Exception, SystemExit) as err:  # Salt can raise any exception when the master stops
                 log.debug("bus: %s", err)
             self._report_state(False)
             time.sleep(1)

@@ -16,4 +16,4 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: make race
-      - run: make race PKG=./wrapper/... TESTFLAGS='-tags=system -skip=Budgets'
+      - run: make race PKG=./wrapper/... TESTFLAGS='-tags=system -skip="Budgets|SaltPython"'

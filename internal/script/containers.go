@@ -10,7 +10,7 @@ import (
 var detachOptionPattern = regexp.MustCompile(`^(--detach(=true)?|-[it]*d[it]*)$`)
 
 // FindUnstoppedContainer returns "podman" or "docker" if the command runs a container without detaching it, but lacks
-// a name for it or a trap that could stop it. A shell runs a trap at once only during wait. Otherwise it returns "".
+// a name for it or a trap that could stop it. Otherwise it returns "". A shell delays traps except during wait.
 func FindUnstoppedContainer(command string) (engine string) {
 	isName := func(arg string) bool { return arg == "--name" || strings.HasPrefix(arg, "--name=") }
 	for _, engine := range []string{"podman", "docker"} {

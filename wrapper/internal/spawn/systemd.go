@@ -18,7 +18,7 @@ import (
 )
 
 // This file puts a running process into a systemd unit of its own. Such a unit is called a scope. The request is the
-// same as that of `systemd-run --scope`, and takes the same way.
+// same as that of `systemd-run --scope`.
 
 const (
 	// systemdDir is a directory that exists if and only if systemd is running.
@@ -91,8 +91,8 @@ func scopePropertySets(pid int, limits []unitProperty) [][]unitProperty {
 		// With this order, a shutdown stops the scope while the network is still up. The command's result can then
 		// reach a node, and the shutdown doesn't wait for a disconnected wrapper.
 		{"After", []string{"network.target"}},
-		// Since systemd 236: forget a scope that has failed, as one does whose process exits too early. The host would
-		// otherwise stay "degraded".
+		// Since systemd 236: forget a scope that has failed, for example because its process exited too early. The
+		// host would otherwise stay "degraded".
 		{"CollectMode", "inactive-or-failed"},
 		// Since systemd 253: keep the scope when the kernel kills one of its processes for lack of memory. By default
 		// systemd would stop it, possibly before the wrapper has reported the result.
@@ -118,7 +118,7 @@ func connectToSystemd(ctx context.Context) (*dbus.Conn, error) {
 	}
 	conn, err := dbus.Connect(bus, dbus.WithContext(ctx))
 	if err != nil {
-		return nil, errors.Join(directErr, err)
+		return nil, cmp.Or(ctx.Err(), errors.Join(directErr, err))
 	}
 	return conn, nil
 }
