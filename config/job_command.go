@@ -78,7 +78,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	}
 	r.warnOfHiddenFailure(f, r.job.Command, "run")
 	if engine := script.FindUnstoppedContainer(r.job.Command); engine != "" {
-		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "stop it by name in a trap: spctl help stopping",
+		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "use the recipe with trap and wait: spctl help stopping",
 			"the container of %s run can outlive a timeout or kill", engine)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {

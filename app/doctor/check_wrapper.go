@@ -191,7 +191,7 @@ var dialHints = map[string]string{
 	wire.DialRefused: "is the node up, and does its wrapper port (8889) listen on that address?",
 	wire.DialTimeout: "check that the machine can reach the node's wrapper port (8889): firewall, routes, " +
 		"or a node that hangs",
-	wire.DialNoRoute: "a firewall rejects the node's wrapper port (8889), a route is missing, or the host is down; " +
+	wire.DialNoRoute: "a firewall rejects that port, a route is missing, or the host is down; " +
 		"for firewalld, see: spctl help quickstart",
 	wire.DialPinMismatch:  "a node with another key file, or of another cluster, answers at that address",
 	wire.DialOtherCluster: "a node of another cluster answers at that address",
