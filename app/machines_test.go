@@ -197,3 +197,24 @@ func TestMatchWithLocalLauncher(t *testing.T) {
 		}
 	})
 }
+
+// Every node shows the machines that a run would have, even if the minions have to be asked through another node.
+func TestMatchJobOnAnyNode(t *testing.T) {
+	withFleetCluster(t, []string{"a", "b"}, "",
+		func(tc *testCluster, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
+			// Each minion is connected to one master, and neither master has its data.
+			for id, master := range map[string]string{"db07": "n-a", "db19": "n-b"} {
+				fleet.UpdateMinion(id, func(m *salttest.Minion) {
+					m.Grains, m.Masters = map[string]string{"role": "db"}, []string{master}
+					m.UncachedOn = []string{"n-a", "n-b"}
+				})
+			}
+			job := &saltpeter.Job{Name: "j", TargetType: "grain", Targets: []string{"role:db"}}
+			for _, name := range nodeNames {
+				matched, err := tc.nodes[name].salt.MatchJob(context.Background(), job, false)
+				if got := machineNames(&matched); err != nil || !slices.Equal(got, []string{"db07", "db19"}) {
+					t.Errorf("%s: machines = %q, error %v, want db07 and db19", name, got, err)
+				}
+			}
+		})
+}

@@ -201,7 +201,7 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		}
 		// A job can make the minion check a second expression. On a mismatch, ret is the minion's refusal.
 		ret, matched := f.checkMinionSideMatch(id, master, p)
-		if terms, ok := p.Kwargs["tgt"].([]string); ok && p.Function == "match.compound" {
+		if terms, ok := stringList(p.Kwargs["tgt"]); ok && p.Function == "match.compound" {
 			question := saltclient.TargetExpression{Type: "compound", Text: terms}
 			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
 		} else if matched {

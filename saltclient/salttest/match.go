@@ -145,7 +145,7 @@ func (f *Fleet) checkMinionSideMatch(
 	id, master string, p *saltclient.Publication,
 ) (unmatchedReturn saltclient.Return, matched bool) {
 	// Saltpeter's own Salt module gets the terms to check in its "match" argument.
-	terms, hasCheck := p.Kwargs["match"].([]string)
+	terms, hasCheck := stringList(p.Kwargs["match"])
 	if hasCheck {
 		// The text is only the beginning of the module's message.
 		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
@@ -173,4 +173,17 @@ func (f *Fleet) checkMinionSideMatch(
 	}
 	target := saltclient.TargetExpression{Type: "compound", Text: terms}
 	return unmatchedReturn, f.matchesMinionLocalData(id, master, target)
+}
+
+// stringList returns an argument that is a list of strings. It has the type []any if another node has forwarded it.
+func stringList(argument any) (list []string, ok bool) {
+	if list, ok = argument.([]string); ok {
+		return list, true
+	}
+	values, ok := argument.([]any)
+	for _, value := range values {
+		text, _ := value.(string)
+		list = append(list, text)
+	}
+	return list, ok
 }
