@@ -40,9 +40,10 @@ func TestEverySaltPythonRunsBridge(t *testing.T) {
 func TestBridgeNamesExceptionThatEndsIt(t *testing.T) {
 	tests := []struct{ name, patch, want string }{
 		{
-			name:  "after its greeting",
-			patch: "class Queue(queue.Queue):\n    def __init__(self): raise LookupError('no queues')\nqueue.Queue = Queue",
-			want:  "exit status 1, after it printed: LookupError: no queues",
+			name: "after its greeting",
+			patch: "class Queue(queue.Queue):\n    def __init__(self): raise LookupError('no queues')\n" +
+				"queue.Queue = Queue",
+			want: "exit status 1, after it printed: LookupError: no queues",
 		},
 		{
 			name:  "Salt exits in a request",

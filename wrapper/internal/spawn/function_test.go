@@ -135,7 +135,8 @@ func TestFunctionKeepsBracesInEveryShell(t *testing.T) {
 			out, err := cmd.CombinedOutput()
 
 			got := string(out)
-			if err != nil || !strings.HasPrefix(got, "function ") || !strings.HasSuffix(got, " test.arg x={a:1,b:2}\n") {
+			const wantEnd = " test.arg x={a:1,b:2}\n"
+			if err != nil || !strings.HasPrefix(got, "function ") || !strings.HasSuffix(got, wantEnd) {
 				t.Errorf("arguments = %q (%v), want the braces unchanged", got, err)
 			}
 		})

@@ -65,7 +65,7 @@ func moveToNewScope(ctx context.Context, unit string, pid int, limits []unitProp
 	if err != nil {
 		return fmt.Errorf("connect to systemd: %w", err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 
 	manager := conn.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
 	for _, properties := range scopePropertySets(pid, limits) {
