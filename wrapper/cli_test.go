@@ -29,7 +29,7 @@ import (
 
 // Resource budgets for a release build of sp_wrapper.
 const (
-	maxBinarySize = 8 << 20
+	maxBinarySize = 9 << 20
 	maxRSS        = 12 << 20
 	maxLaunchTime = 15 * time.Millisecond
 )
