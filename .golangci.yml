@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 20m
-  build-tags: [system, crashpoints, man, upgrade]
+  build-tags: [system, crashpoints, man, upgrade, kernel]
 linters:
   default: standard
   enable:

@@ -5,7 +5,7 @@
 RUN_RIG = go test -tags system -count=1 -v
 
 .PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
-.PHONY: test-upgrade untidy test-production production-up production-down
+.PHONY: test-upgrade untidy test-production production-up production-down test-kernel
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt bench-sites
 
@@ -78,6 +78,11 @@ test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
 	git archive $(or $(OLD),043a218) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
 	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form
+
+# A virtual machine
+
+test-kernel: needs-root-kernel #: test on Debian's kernel and systemd in qemu; RUN, OLD
+	go run ./integration/kernel -programs='$(OLD)' -run='$(value RUN)'
 
 # The deployment of docs/production.md
 
