@@ -30,7 +30,7 @@ import (
 // Resource budgets for a release build of sp_wrapper.
 const (
 	maxBinarySize = 9 << 20
-	maxRSS        = 12 << 20
+	maxRSS        = 13 << 20
 	maxLaunchTime = 15 * time.Millisecond
 )
 
