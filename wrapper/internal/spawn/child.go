@@ -83,7 +83,8 @@ func execCommand(params execParams, bootTime func() time.Duration, status io.Wri
 	runtime.LockOSThread()
 	params.leaveMemoryLimitsToShell()
 	// Do this before switching users, while the process may still raise its limits.
-	if err := params.applyToProcess(syscall.Gettid()); err != nil {
+	// With a thread's ID, Go wouldn't notice a new limit on open files, and Exec would restore the old one.
+	if err := params.applyToProcess(os.Getpid()); err != nil {
 		return err
 	}
 	if params.User != nil && params.User.NeedsSwitch {
