@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// patience is how long a test waits for any one condition, by the guest's clock.
-const patience = time.Minute
+// maxWait is how long a test waits for any one condition, by the guest's clock.
+const maxWait = time.Minute
 
 // TestMain refuses to run any test outside the guest. The host may only list them.
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 
 // tryShell runs a script that stops at its first error, and returns its output without the surrounding space.
 func tryShell(script string) (string, error) {
-	cmd := exec.Command("timeout", fmt.Sprint(patience.Seconds()), "sh", "-ec", script)
+	cmd := exec.Command("timeout", fmt.Sprint(maxWait.Seconds()), "sh", "-ec", script)
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
@@ -62,9 +62,9 @@ func writeFile(t *testing.T, path, content string) {
 
 func waitFor(t *testing.T, what string, isDone func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !isDone(); time.Sleep(250 * time.Millisecond) {
+	for deadline := time.Now().Add(maxWait); !isDone(); time.Sleep(250 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s", patience, what)
+			t.Fatalf("waited %v for %s", maxWait, what)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestRebootJob(t *testing.T) {
 	}
 	if _, err := os.Stat(rebootLog); err != nil {
 		startRebootJob(t)
-		time.Sleep(patience) // the shutdown ends this process
+		time.Sleep(maxWait) // the shutdown ends this process
 		t.Fatalf("the machine hasn't rebooted:\n%s", shell(t, "spctl why patch"))
 	}
 
