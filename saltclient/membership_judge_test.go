@@ -18,16 +18,16 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// The judge plays what operators and faults do to two masters and their minions. It never sets a copy of a role itself:
+// This test simulates operators and faults on two masters and their minions. It never sets a copy of a role itself:
 // the fake ages the copies as Salt does. After each run, it compares the run with those copies. A copy says "db",
 // "web", "broken" or "lost", and the job wants the role db.
 
 // alwaysWanted is a machine that some of the targets select by its ID.
 const alwaysWanted = "x0"
 
-var judgedMasters = []string{"0", "1"}
+var siteMasters = []string{"0", "1"}
 
-type judgedMachine struct {
+type siteMachine struct {
 	*salttest.Minion
 	name string
 	role string // in the grains file or the pillar's sources
@@ -39,12 +39,12 @@ type judgedMachine struct {
 	calmRuns       int  // since it or the masters last changed
 }
 
-type judgedSite struct {
+type simulatedSite struct {
 	*site
 	rng        *rand.Rand
 	job        *saltpeter.Job
 	usesPillar bool
-	machines   []*judgedMachine
+	machines   []*siteMachine
 	stopLeader context.CancelFunc
 	history    []string
 
@@ -53,8 +53,8 @@ type judgedSite struct {
 	doLookupsFail bool   // during the next match
 }
 
-// judgedRun is what a run did.
-type judgedRun struct {
+// siteRun is what a run did.
+type siteRun struct {
 	machines []string // without the unmatched ones
 	ran      map[string]int
 }
@@ -66,13 +66,13 @@ func TestJobsHaveTheRightMachines(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newJudgedSite(t, seed).play() })
+			synctest.Test(t, func(t *testing.T) { newSimulatedSite(t, seed).simulate() })
 		})
 	}
 }
 
-func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
-	s := &judgedSite{site: &site{Fleet: salttest.NewFleet(), t: t}, rng: rand.New(rand.NewPCG(seed, 0))}
+func newSimulatedSite(t *testing.T, seed uint64) *simulatedSite {
+	s := &simulatedSite{site: &site{Fleet: salttest.NewFleet(), t: t}, rng: rand.New(rand.NewPCG(seed, 0))}
 	s.OmitsUncached = s.rng.IntN(2) == 0
 	s.usesFailover = s.rng.IntN(2) == 0
 	s.masters = []saltclient.Master{s.NewMaster("0"), s.NewMaster("1")}
@@ -98,12 +98,12 @@ func newJudgedSite(t *testing.T, seed uint64) *judgedSite {
 	return s
 }
 
-func (s *judgedSite) addMachine(name string) {
-	m := &judgedMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)]}
+func (s *simulatedSite) addMachine(name string) {
+	m := &siteMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)]}
 	s.UpdateMinion(name, func(minion *salttest.Minion) {
 		m.Minion = minion
 		m.Down = true
-		m.UncachedOn = slices.Clone(judgedMasters)
+		m.UncachedOn = slices.Clone(siteMasters)
 		if isDeadKey := s.rng.IntN(8) == 0; !isDeadKey {
 			s.boot(m)
 		}
@@ -111,12 +111,12 @@ func (s *judgedSite) addMachine(name string) {
 	s.machines = append(s.machines, m)
 }
 
-func (s *judgedSite) play() {
+func (s *simulatedSite) simulate() {
 	for range 12 {
 		for range s.rng.IntN(4) {
 			s.disturb()
 		}
-		s.runAndJudge()
+		s.runAndCheck()
 	}
 
 	s.reviveMaster()
@@ -125,24 +125,24 @@ func (s *judgedSite) play() {
 		m.calmRuns = 0
 		s.UpdateMinion(m.name, func(*salttest.Minion) {
 			s.boot(m)
-			for _, master := range judgedMasters {
+			for _, master := range siteMasters {
 				m.CompilePillar(master, m.sources())
 			}
 		})
 	}
-	s.runAndJudge()
-	s.runAndJudge()
+	s.runAndCheck()
+	s.runAndCheck()
 	for _, m := range s.machines {
 		isWanted := !m.NoKey && (m.role == "db" || m.name == alwaysWanted)
 		s.check(m, slices.Contains(s.members, m.name) == isWanted, "it is wrong after the recovery")
 	}
 }
 
-func (s *judgedSite) note(format string, args ...any) {
+func (s *simulatedSite) note(format string, args ...any) {
 	s.history = append(s.history, fmt.Sprintf(format, args...))
 }
 
-func (s *judgedSite) electLeader() {
+func (s *simulatedSite) electLeader() {
 	s.stopLeader()
 	s.replaceLeader()
 	var ctx context.Context
@@ -150,12 +150,12 @@ func (s *judgedSite) electLeader() {
 	go s.Run(ctx)
 }
 
-func (s *judgedSite) fakeMaster(name string) *salttest.FakeMaster {
-	return s.masters[slices.Index(judgedMasters, name)].(*salttest.FakeMaster)
+func (s *simulatedSite) fakeMaster(name string) *salttest.FakeMaster {
+	return s.masters[slices.Index(siteMasters, name)].(*salttest.FakeMaster)
 }
 
 // sources returns the data that Salt would load now.
-func (m *judgedMachine) sources() salttest.Data {
+func (m *siteMachine) sources() salttest.Data {
 	data := salttest.Data{Grains: map[string]string{"role": m.role}, Pillar: map[string]string{"role": m.role}}
 	if m.isPillarBroken {
 		data.Pillar = map[string]string{"_errors": "failed to render"}
@@ -163,21 +163,21 @@ func (m *judgedMachine) sources() salttest.Data {
 	return data
 }
 
-func (s *judgedSite) livingMasters() []string {
-	return slices.DeleteFunc(slices.Clone(judgedMasters), func(name string) bool { return name == s.deadMaster })
+func (s *simulatedSite) livingMasters() []string {
+	return slices.DeleteFunc(slices.Clone(siteMasters), func(name string) bool { return name == s.deadMaster })
 }
 
 // mastersOf returns the masters that the minion uses, or has used last if it is off.
-func (s *judgedSite) mastersOf(m *judgedMachine) []string {
+func (s *simulatedSite) mastersOf(m *siteMachine) []string {
 	if s.usesFailover {
 		return m.Masters
 	}
 	return s.livingMasters()
 }
 
-func (s *judgedSite) pick(names []string) string { return names[s.rng.IntN(len(names))] }
+func (s *simulatedSite) pick(names []string) string { return names[s.rng.IntN(len(names))] }
 
-func (s *judgedSite) boot(m *judgedMachine) {
+func (s *simulatedSite) boot(m *siteMachine) {
 	m.Down = false
 	m.wasUnreachable = false
 	if s.usesFailover {
@@ -190,13 +190,13 @@ func (s *judgedSite) boot(m *judgedMachine) {
 	}
 }
 
-func (s *judgedSite) refresh(m *judgedMachine) {
+func (s *simulatedSite) refresh(m *siteMachine) {
 	for _, master := range s.mastersOf(m) {
 		m.Refresh(master, m.sources())
 	}
 }
 
-func (s *judgedSite) killMaster(name string) {
+func (s *simulatedSite) killMaster(name string) {
 	s.reviveMaster()
 	s.deadMaster = name
 	s.fakeMaster(name).InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
@@ -207,7 +207,7 @@ func (s *judgedSite) killMaster(name string) {
 	}
 }
 
-func (s *judgedSite) reviveMaster() {
+func (s *simulatedSite) reviveMaster() {
 	if s.deadMaster != "" {
 		s.fakeMaster(s.deadMaster).ClearFaults()
 		s.deadMaster = ""
@@ -216,8 +216,8 @@ func (s *judgedSite) reviveMaster() {
 }
 
 // disturb makes one random change.
-func (s *judgedSite) disturb() {
-	master := s.pick(judgedMasters)
+func (s *simulatedSite) disturb() {
+	master := s.pick(siteMasters)
 	switch choice := s.rng.IntN(20); {
 	case choice == 0:
 		s.note("new leader")
@@ -254,7 +254,7 @@ func (s *judgedSite) disturb() {
 }
 
 // disturbMachine makes one random change to a machine, and describes it.
-func (s *judgedSite) disturbMachine(m *judgedMachine, master string) string {
+func (s *simulatedSite) disturbMachine(m *siteMachine, master string) string {
 	choice := s.rng.IntN(14)
 	if choice < 4 {
 		m.role = map[string]string{"db": "web", "web": "db"}[m.role]
@@ -294,18 +294,18 @@ func (s *judgedSite) disturbMachine(m *judgedMachine, master string) string {
 }
 
 // run does what the scheduler would: it publishes, repeats that for silent machines, and then pings them.
-func (s *judgedSite) run() (judgedRun, error) {
+func (s *simulatedSite) run() (siteRun, error) {
 	ctx := s.t.Context()
 	found, err := s.Resolve(ctx, *s.job, nil, false)
 	for _, master := range s.livingMasters() {
 		s.fakeMaster(master).ClearFaults()
 	}
-	var run judgedRun
+	var run siteRun
 	id := s.nextID(nil)
 	var silent []string
 	for _, f := range found {
 		run.machines = append(run.machines, f.Machine)
-		isSkipped := func(m *judgedMachine) bool { return m.name == f.Machine && m.inMaintenance }
+		isSkipped := func(m *siteMachine) bool { return m.name == f.Machine && m.inMaintenance }
 		if !slices.ContainsFunc(s.machines, isSkipped) {
 			silent = append(silent, f.Machine)
 		}
@@ -335,14 +335,14 @@ func (s *judgedSite) run() (judgedRun, error) {
 	return run, err
 }
 
-func (s *judgedSite) runAndJudge() {
+func (s *simulatedSite) runAndCheck() {
 	s.otherJobsMembers = nil
 	for _, m := range s.machines {
 		if !m.NoKey { // another job with the same targets has every machine
 			s.otherJobsMembers = append(s.otherJobsMembers, m.name)
 		}
 		s.note("  %s: caches %s, own copies %s, masters %s, off: %t",
-			m.name, s.cachedRoles(m, judgedMasters), s.ownRoles(m), s.mastersOf(m), m.Down)
+			m.name, s.cachedRoles(m, siteMasters), s.ownRoles(m), s.mastersOf(m), m.Down)
 	}
 	run, err := s.run()
 	s.note("run: %+v, %v", run, err)
@@ -350,7 +350,7 @@ func (s *judgedSite) runAndJudge() {
 	doAllAnswer := s.deadMaster == "" && !s.doLookupsFail
 	for _, m := range s.machines {
 		if err == nil || doAllAnswer {
-			s.judge(m, run, doAllAnswer)
+			s.checkMachine(m, run, doAllAnswer)
 		}
 		m.calmRuns++
 		if !doAllAnswer {
@@ -366,14 +366,14 @@ func (s *judgedSite) runAndJudge() {
 	time.Sleep(70 * time.Second)
 }
 
-func (s *judgedSite) roleIn(data salttest.Data) string {
+func (s *simulatedSite) roleIn(data salttest.Data) string {
 	if s.usesPillar {
 		return cmp.Or(data.Pillar["role"], "broken")
 	}
 	return data.Grains["role"]
 }
 
-func (s *judgedSite) cachedRoles(m *judgedMachine, masters []string) (roles []string) {
+func (s *simulatedSite) cachedRoles(m *siteMachine, masters []string) (roles []string) {
 	for _, master := range masters {
 		role := "lost"
 		if data, exists := m.CopyOn(master); exists {
@@ -384,7 +384,7 @@ func (s *judgedSite) cachedRoles(m *judgedMachine, masters []string) (roles []st
 	return roles
 }
 
-func (s *judgedSite) ownRoles(m *judgedMachine) (roles []string) {
+func (s *simulatedSite) ownRoles(m *siteMachine) (roles []string) {
 	for _, master := range s.mastersOf(m) {
 		roles = append(roles, s.roleIn(m.CopyFor(master)))
 	}
@@ -399,7 +399,7 @@ func hasUnusable(roles []string) bool {
 	return slices.Contains(roles, "lost") || slices.Contains(roles, "broken")
 }
 
-func (s *judgedSite) judge(m *judgedMachine, run judgedRun, doAllAnswer bool) {
+func (s *simulatedSite) checkMachine(m *siteMachine, run siteRun, doAllAnswer bool) {
 	isInRun, hasRun := slices.Contains(run.machines, m.name), run.ran[m.name] > 0
 	isMember := slices.Contains(s.members, m.name)
 	wasInLastRun := isMember || slices.Contains(s.membersBeforeEdit, m.name)
@@ -413,7 +413,7 @@ func (s *judgedSite) judge(m *judgedMachine, run judgedRun, doAllAnswer bool) {
 		return
 	}
 
-	own, cached := s.ownRoles(m), s.cachedRoles(m, judgedMasters)
+	own, cached := s.ownRoles(m), s.cachedRoles(m, siteMasters)
 	cachedOnItsMasters := s.cachedRoles(m, s.mastersOf(m))
 	hasRole := isAll(own, "db")
 	isRefused := slices.Contains(cached, "web") && !slices.Contains(cached, "db")
@@ -453,7 +453,7 @@ func (s *judgedSite) judge(m *judgedMachine, run judgedRun, doAllAnswer bool) {
 	}
 }
 
-func (s *judgedSite) check(m *judgedMachine, holds bool, fault string) {
+func (s *simulatedSite) check(m *siteMachine, holds bool, fault string) {
 	if !holds {
 		s.t.Fatalf("%s: %s\n%s", m.name, fault, strings.Join(s.history, "\n"))
 	}

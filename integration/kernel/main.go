@@ -2,7 +2,7 @@
 // capability. It runs the wrapper's system tests there, and then those of package guest against the installed packages.
 //
 // The machine is emulated, has no network, and keeps nothing. The script "disk" builds its disk. A second disk, mounted
-// at /rig, brings the files of one test run, and the script "boot" runs the tests from there.
+// at /rig, holds the files of one test run, and the script "boot" runs the tests from there.
 //
 // Run it with "make test-kernel"; docs/testing.md lists the options.
 package main

@@ -30,7 +30,7 @@ type results struct {
 	exitCodes map[string]string // by suite
 }
 
-// A testID names a top-level test. Without a name, it stands for the rest of a suite's output.
+// A testID names a top-level test. Without a name, it refers to the rest of a suite's output.
 type testID struct{ suite, name string }
 
 func newResults(suites []suite, progress io.Writer) *results {

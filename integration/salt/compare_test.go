@@ -28,7 +28,7 @@ import (
 // This test makes ordinary changes to a fleet with two masters. After each change, every job must run on exactly the
 // machines that "salt TARGETS test.ping" reaches. Only Salt's answers say which machines match.
 //
-// Every seed plays all kinds of change, in its own order and on its own machines. SALT_SEED selects the seed.
+// Every seed makes all kinds of change, in its own order and on its own machines. SALT_SEED selects the seed.
 func TestJobsRunWhereSaltReaches(t *testing.T) {
 	t.Parallel()
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("SALT_SEED"), "1"), 10, 64)

@@ -110,7 +110,7 @@ func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
 }
 
 // The new leader has never matched the nodegroup, and can't ask the dead node's master how it defines it. The other
-// master's refusal is in doubt, so the machine stays until both masters refuse it. A refresh then brings it back.
+// master's refusal is in doubt, so the machine stays until both masters refuse it. It returns after a refresh.
 func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	t.Parallel()
 	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {

@@ -38,7 +38,7 @@ type CheckReport struct {
 	Gateways []DialCheckResult `json:"gateways"`       // in the same order as --urls
 	// SaltCallError says why the minion's salt-call was not found.
 	SaltCallError string `json:"salt_call_error,omitempty"`
-	// ScopeError says why systemd gives root's wrappers no unit of their own.
+	// ScopeError says why root's wrappers can't get a systemd unit of their own.
 	ScopeError string `json:"scope_error,omitempty"`
 }
 

@@ -33,7 +33,7 @@ func stopDBus(t *testing.T) {
 	}
 }
 
-// The node's unit stands in for that of the Salt minion, whose packages have KillMode=mixed.
+// The node's unit replaces that of the Salt minion, whose packages have KillMode=mixed.
 func TestCommandSurvivesRestartOfUnit(t *testing.T) {
 	withAndWithoutDBus(t, func(t *testing.T) {
 		startNode(t, "", "KillMode=mixed")
