@@ -13,11 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxConcurrentMatches limits how many jobs the doctor matches at once.
-const maxConcurrentMatches = 4
+// maxConcurrentMatches limits how many jobs the doctor matches at once. Runs need salt-api's runners too.
+const maxConcurrentMatches = 2
 
 // checkJobTargets warns of those of the machines that have left a job although their minions still match. Without
-// machines, it checks all, and also warns of those that stay in a job without usable data.
+// machines, it checks all, and also warns of those that stay in a job without usable data. A named machine's
+// own checks report that.
 func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []string) {
 	const hint = "fix any pillar errors, then run: salt MINION saltutil.refresh_pillar"
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)

@@ -139,7 +139,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 
 	departures, err := cl.Departures(ctx, periodQuery)
 	if err != nil && !isNotFound(err) {
-		return err
+		c.warn("can't list the machines that left jobs: " + err.Error())
 	}
 	report.Left = departures.Value.Jobs
 
