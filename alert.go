@@ -20,6 +20,8 @@ const (
 
 	// AlertQuorum means that the cluster can't survive the loss of another node.
 	AlertQuorum AlertKind = "quorum"
+	// AlertVoters means that the cluster has had three voters, and has had too few for an hour.
+	AlertVoters AlertKind = "voters"
 	// AlertSalt means that the cluster has no working Salt master.
 	AlertSalt AlertKind = "salt"
 	// AlertConfig means that the configuration files have errors.

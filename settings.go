@@ -92,6 +92,8 @@ type Settings struct {
 	Channels []Channel `json:"saltpeter_notify,omitempty" since:"34,saltpeter_notify"`
 	// Notify names the channels that receive alerts about the cluster itself.
 	Notify []string `json:"notify,omitempty" since:"34,notify"`
+	// MinVoters is the number of voters that is enough for a cluster that has had three. 0 means three.
+	MinVoters int `json:"min_voters,omitempty" since:"-"`
 
 	Resources map[string]Resource `json:"resources,omitempty" since:"38,resources"`
 

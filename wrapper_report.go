@@ -124,10 +124,13 @@ type CommandSpec struct {
 	StartKey string `cbor:"22,keyasint,omitempty" json:"start_key,omitempty"`
 	// FailsOnFalse makes a Function fail if it returns False, which Salt counts as a success.
 	FailsOnFalse bool `cbor:"23,keyasint,omitempty" json:"fails_on_false,omitempty"`
-	// Slot identifies the scheduled time that this start serves, or is empty. A machine declines a slot that it has
-	// started for another Epoch, which is a sign of two clusters after a recovery.
+	// Slot identifies the scheduled time that this start serves, or is empty. Epoch identifies the branch of the
+	// cluster's history that the last restore or recovery has begun. A machine declines a slot that it has started for
+	// another Epoch, which is a sign of two clusters.
 	Slot  string `cbor:"24,keyasint,omitempty" json:"slot,omitempty"`
 	Epoch uint64 `cbor:"25,keyasint,omitempty" json:"epoch,omitempty"`
+	// Origin is the ID of the cluster in which that history began. A machine keeps the slots under that ID.
+	Origin string `cbor:"26,keyasint,omitempty" json:"origin,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.

@@ -96,6 +96,8 @@ type ClusterMember struct {
 	ComparedAt uint64 `json:"compared_at,omitempty"`
 	// RoundTrips has the member's round trip to each other member in milliseconds, by name.
 	RoundTrips map[string]int64 `json:"round_trips_ms,omitempty"`
+	// FaultyLinkTo is the name of another member, if the link to it is the only reason for Stuck.
+	FaultyLinkTo string `json:"faulty_link_to,omitempty"`
 	// WriteMillis is how long a write to the member's log takes, including its syncs.
 	WriteMillis int64 `json:"write_ms,omitempty"`
 	// Applied is the index of the last log entry that the member applied, or null if the member did not report it.

@@ -64,6 +64,10 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 // the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	err := a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
+		// Only the newest rules distinguish this recovery from another one.
+		if err := leadership.UpgradeToNewestRules(ctx); err != nil {
+			return err
+		}
 		if a.state.View().RulesActive(fsm.CodeRules8) {
 			if err := a.scheduler.SkipBeforeRecovery(ctx, leadership.Term()); err != nil {
 				a.log.Warn("record the starts that the recovery skips", "err", err)
@@ -181,6 +185,7 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 			a.compactor.Compact(ctx, leadership),
 			a.launchKeys.RecordNewestKey(ctx, leadership),
 			a.admitter.ForgetFormerMembers(ctx, leadership.Envelope()),
+			a.admitter.RecordVoters(ctx, leadership.Envelope()),
 			losses.AbandonLost(ctx, leadership),
 		)
 		if err != nil {

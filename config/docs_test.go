@@ -50,6 +50,8 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 			continue
 		case "history_delay": // 0 means the default
 			value = defaultCell(new(saltpeter.Settings).DeletionDelay())
+		case "min_voters": // likewise
+			value = tableCell("3")
 		case "none_waits": // the YAML key has the opposite meaning
 			key, value = "waiting_wrappers", tableCell("true")
 		}

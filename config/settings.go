@@ -141,6 +141,7 @@ func (r settingsReader) readGeneralSettings() {
 
 	s.Debug = r.readBool("debug", s.Debug)
 	s.LogDir = r.readString("logdir", s.LogDir)
+	s.MinVoters = r.readInt("min_voters", s.MinVoters, 1, 3)
 }
 
 // readTimeouts reads the time limits for starting, monitoring and killing commands, and checks that they are

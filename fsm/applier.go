@@ -96,7 +96,7 @@ func (a *applier) checkLeaderTerm(cmd Command) *Refusal {
 	switch cmd.(type) {
 	case *ApplyConfig, *CatchUp, *ClaimRuns, *EndRun, *EndTargets, *ExecuteBatch, *ForgetNode, *LaunchBatch,
 		*LoseSegments, *MaintainFiles, *MarkLate, *MoveReader, *PackOutput, *PullMarks, *ReportProblems,
-		*RetryRuns, *SetAlerts, *SetLaunchKey, *SetTargets, *StartPlanned:
+		*RetryRuns, *SetAlerts, *SetLaunchKey, *SetTargets, *SetVoters, *StartPlanned:
 		return &Refusal{
 			Code:    saltpeter.CodeNoLeader,
 			Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term),

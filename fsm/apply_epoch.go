@@ -1,6 +1,12 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import (
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"github.com/syscollective/saltpeter"
+)
 
 // After a restore from a backup, or a recovery from a lost majority, the state may be out of date. Jobs may have run
 // that the state doesn't know about. The cluster then begins a new epoch: it abandons all work in progress, and puts
@@ -17,9 +23,32 @@ func (c *BeginEpoch) apply(a *applier) any {
 	if c.Epoch <= s.Epoch {
 		return Done{}
 	}
+	a.branchHistory(s.lineage())
 	s.Epoch = c.Epoch
 	a.resetAfterRestoreOrRecovery(c.Reason)
 	return Done{}
+}
+
+// Lineage returns the ID of the cluster in which this state's history began, and an ID of the branch that the last
+// restore or recovery has made. By these, machines recognize two clusters that continue the same history. The epoch
+// can't do that, because two recoveries of one cluster both add one to it.
+func (v *View) Lineage() (origin string, historyID uint16) { return v.s.lineage() }
+
+func (s *state) lineage() (origin string, historyID uint16) {
+	if s.Origin == "" {
+		return s.ClusterID, uint16(s.Epoch)
+	}
+	return s.Origin, s.HistoryID
+}
+
+// branchHistory makes the state a new branch of the given history. Wrappers store only 16 bits of its ID. It always
+// differs from its parent's, and equals that of another branch once in 65,535 times.
+func (a *applier) branchHistory(origin string, parentID uint16) {
+	if a.s.distinguishesHistories() {
+		hash := crc32.ChecksumIEEE(fmt.Append(nil, a.env.Millis, a.env.Origin, a.s.ClusterID))
+		a.s.Origin = origin
+		a.s.HistoryID = parentID + 1 + uint16(hash%math.MaxUint16)
+	}
 }
 
 // resetAfterRestoreOrRecovery abandons all work in progress, and returns the number of targets that were still

@@ -147,7 +147,9 @@ func (c *Restore) apply(a *applier) any {
 	}
 
 	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
+	origin, historyID := restored.lineage()
 	result.LeftOut = a.swapInRestoredState(restored) // overwrites *s, so s is the restored state from here on
+	a.branchHistory(origin, historyID)
 	a.delayDeletionAfterRestore()
 	s.Epoch = result.Epoch
 	if s.recordsRestoredRevision() {
@@ -298,6 +300,8 @@ func (s *state) carryOverClusterData(old *state) {
 	// Keep the cluster's identity, members and keys. Keeping the tokens ensures that a revoked one doesn't come back.
 	s.ClusterID = old.ClusterID
 	s.nodes = old.nodes
+	s.Voters = old.Voters
+	s.ShrunkMillis = old.ShrunkMillis
 	s.tokens = old.tokens
 	s.LaunchKeys = old.LaunchKeys
 

@@ -74,6 +74,8 @@ const (
 	CodeSetUnreachedGateways Code = 49
 	CodeRules7               Code = 50
 	CodeRules8               Code = 51
+	CodeRules9               Code = 52
+	CodeSetVoters            Code = 53
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -164,6 +166,8 @@ var commandFactories = [...]func() Command{
 	CodeSetUnreachedGateways: newCommand[SetUnreachedGateways],
 	CodeRules7:               newCommand[Rules7],
 	CodeRules8:               newCommand[Rules8],
+	CodeRules9:               newCommand[Rules9],
+	CodeSetVoters:            newCommand[SetVoters],
 }
 
 // newCommand returns an empty command of type *C.

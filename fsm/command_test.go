@@ -144,6 +144,8 @@ func goldenCommands() []Command {
 		&SetUnreachedGateways{Machine: "m1", URLs: []string{"wss://b:8889", "wss://c:8889"}},
 		&Rules7{FailedStates: []failedSaltStates{{Ref: saltpeter.TargetRef{Run: 9, Target: 3}, Hashes: []uint32{7}}}},
 		&Rules8{},
+		&Rules9{},
+		&SetVoters{Count: 3},
 	}
 }
 
@@ -220,8 +222,8 @@ func TestCommandRoundTrip(t *testing.T) {
 func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
 	validInAnyTerm := strings.Fields(`BeginEpoch CancelPlannedStart Checkpoint CompactOutput InitCluster Kill LiftWindow
 		MarkKnown PutDefinitions PutToken RefuseLock Report Restore RestorePart Retain RevokeToken Rules1 Rules2 Rules3
-		Rules4 Rules5 Rules6 Rules7 Rules8 RunCommand SetNode SetUnreachedGateways SetWindow SetWindows StartRun
-		StartTarget`)
+		Rules4 Rules5 Rules6 Rules7 Rules8 Rules9 RunCommand SetNode SetUnreachedGateways SetWindow SetWindows
+		StartRun StartTarget`)
 	a := &applier{env: &Envelope{Term: 1}, term: 2}
 
 	for _, c := range goldenCommands() {

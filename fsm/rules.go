@@ -53,13 +53,16 @@ type Rules7 struct {
 // Rules8 is the command that activates version 8 of the rules. Each change has a method at the end of this file.
 type Rules8 struct{}
 
+// Rules9 is the command that activates version 9 of the rules. Each change has a method at the end of this file.
+type Rules9 struct{}
+
 // AllRules returns the commands that activate each version of the rules, from Rules1 to the newest.
 func AllRules() []Command {
-	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}, &Rules8{}}
+	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}, &Rules8{}, &Rules9{}}
 }
 
 // NewestRules returns the command that activates the newest version of the rules.
-func NewestRules() Command { return &Rules8{} }
+func NewestRules() Command { return &Rules9{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
 // The argument is the code from the `since` struct tag on the feature's field.
@@ -96,6 +99,9 @@ func (*Rules7) Code() Code { return CodeRules7 }
 // Code implements [Command].
 func (*Rules8) Code() Code { return CodeRules8 }
 
+// Code implements [Command].
+func (*Rules9) Code() Code { return CodeRules9 }
+
 // The commands have little or nothing to do when they are applied. Store.applyCommand records the highest code of all
 // commands, and that alone activates the rules.
 
@@ -105,6 +111,7 @@ func (*Rules3) apply(*applier) any { return Done{} }
 func (*Rules4) apply(*applier) any { return Done{} }
 func (*Rules6) apply(*applier) any { return Done{} }
 func (*Rules8) apply(*applier) any { return Done{} }
+func (*Rules9) apply(*applier) any { return Done{} }
 
 func (*Rules5) apply(a *applier) any {
 	a.wakeAllWaitingRuns() // the new rules may change the order of the resource queues
@@ -240,3 +247,6 @@ func (s *state) detectsOutliersByDuration() bool { return s.rulesActive(CodeRule
 
 // recordsSkipsOfRecovery reports whether claims may have the reason SkipRecovered.
 func (s *state) recordsSkipsOfRecovery() bool { return s.rulesActive(CodeRules8) }
+
+// distinguishesHistories reports whether a restore or recovery records where its history began, and gets an ID.
+func (s *state) distinguishesHistories() bool { return s.rulesActive(CodeRules9) }

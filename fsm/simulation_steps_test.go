@@ -501,6 +501,7 @@ func (sim *simulation) applyRareCommand() {
 		sim.apply(&RevokeToken{Hash: saltpeter.Digest{byte(sim.intn(5, "hash"))}})
 	case 7:
 		sim.apply(&ForgetNode{ID: pick(sim, "id", "n1", "n2", "")})
+		sim.apply(&SetVoters{Count: sim.intn(5, "voters")})
 		sim.apply(&LoseSegments{
 			Round:    sim.primary.store.state.LastLossRound + uint64(sim.intn(3, "loss")),
 			Feed:     sim.chance(50, "feed"),

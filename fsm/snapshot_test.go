@@ -479,6 +479,10 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		Notify:        []string{"ops"},
 	})
 	h.store.state.UnreachedGateways = []SetUnreachedGateways{{Machine: "m", URLs: []string{"wss://b"}}}
+	h.store.state.Origin = "o"
+	h.store.state.HistoryID = 7
+	h.store.state.Voters = 2
+	h.store.state.ShrunkMillis = 1
 	h.store.state.Reminders = []reminder{{Channel: "ops", Millis: 1}}
 	h.store.state.mutableRun(4).SaltStateLines = []saltStateLines{{Target: 1}}
 	h.store.state.mutableRun(4).UnreachableAfterFailure = 1

@@ -119,6 +119,12 @@ type clusterMetadata struct {
 	LastLossMillis int64 `cbor:"39,keyasint,omitempty"`
 	// RestoredRevision is the number of the revision that the last restore made active, or 0.
 	RestoredRevision uint64 `cbor:"40,keyasint,omitempty"`
+	// Origin and HistoryID are described at [View.Lineage]. They are zero until a restore or recovery under Rules9.
+	Origin    string `cbor:"41,keyasint,omitempty"`
+	HistoryID uint16 `cbor:"42,keyasint,omitempty"`
+	// Voters and ShrunkMillis are described at [View.Voters].
+	Voters       int   `cbor:"43,keyasint,omitempty"`
+	ShrunkMillis int64 `cbor:"44,keyasint,omitempty"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

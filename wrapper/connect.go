@@ -88,6 +88,9 @@ func (s *Session) expectsMoreRuns() bool {
 func (s *Session) dialOrder() []string {
 	// Start from a random order, to spread the wrappers of a large launch over the nodes.
 	urls := shuffledURLs(s.urls)
+	if len(s.tokenRefusedBy) < len(urls) && !s.hasDialFailed {
+		urls = slices.DeleteFunc(urls, func(url string) bool { return slices.Contains(s.tokenRefusedBy, url) })
+	}
 
 	// Nodes that have rejected this wrapper less often come first. Among equals, the launch's preferred URLs do.
 	preferredURLs := s.opts.First

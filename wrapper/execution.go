@@ -39,6 +39,7 @@ type commandRunner struct {
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
 	started  runfiles.StartedRuns
+	slots    runfiles.StartedRuns // the same file, unless the cluster was restored from another
 	executor Executor
 	minion   MinionTracker // nil if the wrapper has no Salt key
 	events   chan<- sessionEvent
@@ -164,9 +165,9 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 // recordStart adds the start to the machine's memory. It says why the start would be a repeat, or returns "".
 func (r *commandRunner) recordStart() string {
 	switch {
-	case !r.started.ClaimSlot(r.spec.Slot, r.spec.Epoch):
+	case !r.slots.ClaimSlot(r.spec.Slot, r.spec.Epoch):
 		return "this machine has already started the job for this time, and doesn't repeat it: " +
-			"after a recovery, the lost nodes are probably running again as a second cluster"
+			"after a recovery or restore, the lost nodes are probably running again as a second cluster"
 	case !r.started.Add(r.spec.StartKey):
 		return "this machine has already started this run, and doesn't repeat it: " +
 			"the nodes were probably rolled back, and have lost its result"

@@ -141,6 +141,14 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 		s.dropLink(l, "refused: "+msg.Text)
 		return
 	}
+	// The node may have been recovered by mistake, while the others continue. So each other node gets one try.
+	if msg.Text == wire.TokenRefused && !slices.Contains(s.tokenRefusedBy, l.url) {
+		s.tokenRefusedBy = append(s.tokenRefusedBy, l.url)
+		if len(s.tokenRefusedBy) < len(s.urls) {
+			s.dropLink(l, "refused: "+msg.Text)
+			return
+		}
+	}
 
 	l.helloPending = false
 	l.registered = false // a standby wrapper's offer to accept launches was rejected too

@@ -205,3 +205,41 @@ func TestSessionTriesOtherNodesAfterHelloRejection(t *testing.T) {
 		}
 	})
 }
+
+// The node a was recovered by mistake, so it refuses the token. The launch prefers it.
+func TestSessionTriesEachNodeOnceAfterTokenIsRefused(t *testing.T) {
+	refuse := func(n *fakeNode) { n.helloRejection = wire.TokenRefused }
+	stop := func(n *fakeNode) { n.down = true }
+	keep := func(*fakeNode) {}
+	tests := []struct {
+		name                    string
+		b, c                    func(*fakeNode)
+		wantRuns, wantHellosToA int
+	}{
+		{"the others accept it", keep, keep, 1, 1},
+		{"one other accepts it", refuse, keep, 1, 1},
+		{"one other is down", stop, keep, 1, 1},
+		{"all refuse it", refuse, refuse, 0, 1},
+		{"the others are down", stop, stop, 0, 2},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newSessionFixture(t, 3, printThenExit("x", time.Second, 0))
+				f.opts.First = f.opts.URLs[:1]
+				refuse(f.node("a"))
+				test.b(f.node("b"))
+				test.c(f.node("c"))
+
+				f.start(t)
+				f.waitForExit(t, 20*time.Second)
+
+				runs, hellos := f.executor.executedCount(), f.node("a").hellos
+				if runs != test.wantRuns || hellos != test.wantHellosToA || f.node("b").hellos > 1 {
+					t.Errorf("%d executions, after %d and %d hellos to a and b; want %d, after %d and at most 1",
+						runs, hellos, f.node("b").hellos, test.wantRuns, test.wantHellosToA)
+				}
+			})
+		})
+	}
+}

@@ -369,6 +369,7 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 		deadline: run.deadline,
 		journal:  s.deps.Journal,
 		started:  s.deps.startedRuns,
+		slots:    s.deps.startedRuns.OfOrigin(s.opts.Cluster, run.spec.Origin),
 		executor: s.deps.Executor,
 		minion:   s.deps.Minion,
 		events:   s.events,

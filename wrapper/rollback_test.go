@@ -35,3 +35,34 @@ func TestMachineRefusesRunThatItHasStarted(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoredClusterSharesSlotsWithItsOrigin(t *testing.T) {
+	base := t.TempDir()
+	memoryOf := func(cluster string) runfiles.StartedRuns {
+		return runfiles.StartedRuns(base + "/" + cluster + "/m1/started")
+	}
+	run := func(origin, slot string) (hasRun bool) {
+		synctest.Test(t, func(t *testing.T) {
+			spec := defaultSpec()
+			spec.Origin = origin
+			spec.Slot = slot
+			spec.Epoch = 7
+			f := newSessionFixture(t, 1, printThenExit("ran", time.Second, 0), spec)
+			f.deps.startedRuns = memoryOf(testCluster)
+			f.start(t)
+			f.waitForExit(t, time.Minute)
+			hasRun = string(f.firstTarget().out) == "ran"
+		})
+		return hasRun
+	}
+
+	if !run("old", "dawn") || memoryOf("old").ClaimSlot("dawn", 1) {
+		t.Error("the copy was first, but didn't get the slot alone")
+	}
+	if !memoryOf("old").ClaimSlot("noon", 1) || run("old", "noon") {
+		t.Error("the original was first, but didn't get the slot alone")
+	}
+	if !run(testCluster, "noon") {
+		t.Error("an unrelated cluster didn't get a slot of its own")
+	}
+}

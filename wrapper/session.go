@@ -111,6 +111,7 @@ type Session struct {
 	dialAttempts       int
 	urls               []string       // gateway URLs from the launch, and those reported since
 	rejectionCounts    map[string]int // by URL: how often the node sent this wrapper to another node
+	tokenRefusedBy     []string       // the URLs of the nodes that have refused the launch's token
 	heartbeatInterval  time.Duration
 
 	startedAt time.Time

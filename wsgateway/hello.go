@@ -45,7 +45,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if err != nil {
 		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused",
 			"launch", msg.Launch, "machine", msg.Machine, "err", err)
-		return s.rejectHello("token refused")
+		return s.rejectHello(wire.TokenRefused)
 	}
 
 	tlsBinding, err := s.tlsKeyingMaterial()

@@ -17,16 +17,25 @@ func withoutReboots(checks []api.Check, status *api.Cluster, view *fsm.View) []a
 		return checks
 	}
 
-	hasOtherFault := slices.ContainsFunc(status.Members, func(m api.ClusterMember) bool {
-		return (m.State == "unreachable" || m.Stuck != "") && !slices.Contains(rebooting, m.Name)
-	})
+	// A reboot explains only that a node doesn't answer.
+	var absent []string
+	hasOtherFault := false
+	for i := range status.Members {
+		m := &status.Members[i]
+		isSilent := m.State == "unreachable" && m.Problem == ""
+		if isSilent && slices.Contains(rebooting, m.Name) {
+			absent = append(absent, m.Name)
+		} else if m.State == "unreachable" || m.Stuck != "" {
+			hasOtherFault = true
+		}
+	}
 	masters := slices.DeleteFunc(view.Nodes(), func(n fsm.NodeRecord) bool { return !n.Salt })
 	rebootsAllMasters := len(masters) > 0 && !slices.ContainsFunc(masters, func(n fsm.NodeRecord) bool {
 		return !slices.Contains(rebooting, n.Name)
 	})
 	return slices.DeleteFunc(slices.Clone(checks), func(c api.Check) bool {
 		lacksReserve := c.Alert != nil && c.Alert.Kind == saltpeter.AlertQuorum
-		return slices.Contains(rebooting, c.Node) || (lacksReserve && !hasOtherFault) ||
+		return slices.Contains(absent, c.Node) || (lacksReserve && !hasOtherFault) ||
 			(c.Check == "salt" && rebootsAllMasters)
 	})
 }

@@ -82,3 +82,38 @@ func TestFailedMasterIsReportedUnlessItsNodeIs(t *testing.T) {
 		}
 	})
 }
+
+func TestRebootHidesNothingThatItsNodeReports(t *testing.T) {
+	healthy := health.HostReport{DiskFree: 50, DiskAll: 100}
+	tests := []struct {
+		name   string
+		change func(*api.ClusterMember, *health.HostReport)
+		want   string
+	}{
+		{"files", func(_ *api.ClusterMember, h *health.HostReport) { h.Errors = 1 }, "config[ops]"},
+		{"disk", func(_ *api.ClusterMember, h *health.HostReport) { h.DiskFree = 0 }, "disk[ops]"},
+		{"certificate", func(_ *api.ClusterMember, h *health.HostReport) { h.Certificate = "old" }, "certificate[ops]"},
+		{"key", func(m *api.ClusterMember, _ *health.HostReport) { m.State, m.Problem = "unreachable", "x" }, "node[ops]"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				patch := apptest.NewJob("patch")
+				patch.Reboot = &saltpeter.Reboot{Command: "go down"}
+				r := newLeaderRig(t, patch)
+				r.store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: "n1", Name: "n1"}})
+				status := api.Cluster{Members: []api.ClusterMember{{Member: api.Member{ID: "n1", Name: "n1"}}}}
+				host := healthy
+				test.change(&status.Members[0], &host)
+				r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
+					return status, map[string]health.HostReport{"n1": host}
+				}
+				beginReboot(r.store, "n1", "n1")
+
+				r.lead()
+
+				r.expect(2*time.Minute, test.want)
+			})
+		})
+	}
+}

@@ -115,6 +115,10 @@ func (w *EventForwarder) newMessageComposer() *notify.Composer {
 		Page:    w.Page,
 		Runs:    runHistoryForNotifications{w.State},
 		Outputs: w.Outputs,
+		HasShrunk: func() bool {
+			_, shrunkMillis := w.State.View().Voters()
+			return shrunkMillis != 0
+		},
 		Targets: func(id string, first uint32, yield func(saltpeter.Target) bool) {
 			view := w.State.View()
 			if run, ok := view.RunByID(id); ok {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 )
 
 // FailingChannels returns an alert for each notification channel to which delivery has failed for a minute.
@@ -24,4 +25,19 @@ func FailingChannels(readers []saltpeter.FeedReader, now time.Time) (alerts []sa
 		}
 	}
 	return alerts
+}
+
+// searchOutageTime is how long a search server may fail without an alert. Its documents wait meanwhile.
+const searchOutageTime = 5 * time.Minute
+
+// checkSearchServers warns of each search server that has not accepted documents for a while.
+func (f *Findings) checkSearchServers(readers []saltpeter.FeedReader, now time.Time) {
+	for i := range readers {
+		r := &readers[i]
+		isSearch := r.Name == saltpeter.ReaderElasticsearch || r.Name == saltpeter.ReaderOpensearch
+		if isSearch && r.Problem != "" && now.Sub(time.UnixMilli(r.Since)) >= searchOutageTime {
+			f.Add(api.LevelWarn, "search", noNode, "see: spctl status", "delivery to %s fails: %s", r.Name, r.Problem)
+			f.raise(saltpeter.AlertHealth, "delivery to "+r.Name, "Delivery to "+r.Name+" fails: "+r.Problem)
+		}
+	}
 }

@@ -45,6 +45,9 @@ type Facts struct {
 	SaltProblem     string
 	FailingChannels []saltpeter.Alert
 	Retention       []saltpeter.Alert
+
+	// ofState holds the findings that come from the replicated state.
+	ofState Findings
 }
 
 // Sources supplies the facts that don't come from the members' reports. Each function may be nil.
@@ -73,7 +76,9 @@ func (s Sources) Gather(
 	}
 	if readers := view.Readers(); len(readers) > 0 {
 		facts.FailingChannels = FailingChannels(readers, now())
+		facts.ofState.checkSearchServers(readers, now())
 	}
+	facts.ofState.checkVoterCount(view, now)
 	return facts
 }
 
@@ -85,6 +90,7 @@ func (facts *Facts) Check() api.Health {
 		f.raise(saltpeter.AlertSalt, "", "No machine can be reached: "+facts.SaltProblem)
 	}
 	f.AddMasters(facts.Masters)
+	f = append(f, facts.ofState...)
 
 	// These fail the checks only of the node that has them, and so the leader would never see them.
 	for i := range facts.Status.Members {
@@ -197,6 +203,9 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 
 		// Removing a member requires a majority. And if there is a second cluster, it may be the one to keep.
 		f.checkMember(m, leader, leader != nil && len(status.Faults) == 0)
+		if i > 0 && status.Members[i-1].Name == m.Name { // the members are sorted by name
+			f.Add(api.LevelWarn, "member", m.Name, "give one of them another --name", "two members have this name")
+		}
 		report, hasReport := reports[m.ID]
 		if hasReport {
 			f.checkHostReport(m.Name, &report)
@@ -239,6 +248,23 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 		}
 	} else {
 		f.Add(api.LevelOK, "quorum", noNode, noHint, "%d of %d voters may fail", status.CanLose, status.Voters)
+	}
+}
+
+// replacementTime is how long a cluster may have too few voters without an alert.
+const replacementTime = time.Hour
+
+// checkVoterCount warns if a cluster that has had three voters now has too few.
+func (f *Findings) checkVoterCount(view *fsm.View, now func() time.Time) {
+	voters, shrunkMillis := view.Voters()
+	if shrunkMillis == 0 || voters >= cmp.Or(view.Settings().MinVoters, fsm.MinVotersWithReserve) {
+		return
+	}
+	text := "has shrunk to " + units.FormatCount(voters, "voter") + ", so the loss of one node would stop all jobs"
+	hint := fmt.Sprintf("add a node, or set min_voters: %d if you want no more", voters)
+	f.Add(api.LevelWarn, "voters", noNode, hint, "the cluster %s", text)
+	if now().Sub(time.UnixMilli(shrunkMillis)) >= replacementTime {
+		f.raise(saltpeter.AlertVoters, "", "The cluster "+text+"; "+hint)
 	}
 }
 

@@ -3,7 +3,9 @@ package health
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -141,5 +143,30 @@ func TestCheckClusterAfterPush(t *testing.T) {
 		!strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) ||
 		!strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("checks = %+v, want the first OK and the last to report differing files", h.Checks)
+	}
+}
+
+func TestSearchServerThatKeepsFailingHasAlert(t *testing.T) {
+	now := time.Now()
+	tests := []struct {
+		name, reader string
+		age          time.Duration
+		wantAlerts   int
+	}{
+		{"restart", saltpeter.ReaderElasticsearch, 4 * time.Minute, 0},
+		{"outage", saltpeter.ReaderOpensearch, 5 * time.Minute, 1},
+		{"another reader", saltpeter.ReaderHeartbeat, time.Hour, 0},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			reader := saltpeter.FeedReader{Name: test.reader, Problem: "refused", Since: now.Add(-test.age).UnixMilli()}
+			var f Findings
+
+			f.checkSearchServers([]saltpeter.FeedReader{reader}, now)
+
+			if alerts := AlertsOf(f); len(alerts) != test.wantAlerts || !f.Health().Healthy {
+				t.Errorf("findings = %+v, want %d alerts and no failure", f, test.wantAlerts)
+			}
+		})
 	}
 }

@@ -216,6 +216,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		job = jobOfStep(*job, target.Reboot.Step)
 	}
 
+	origin, historyID := view.Lineage()
 	spec := &saltpeter.CommandSpec{
 		Ref:             ref,
 		Run:             run.ID,
@@ -238,7 +239,8 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		Limits:          job.Limits,
 		StartKey:        startKey(view, run, &target),
 		Slot:            startSlot(view, run, &target),
-		Epoch:           view.Epoch(),
+		Epoch:           uint64(historyID),
+		Origin:          origin,
 	}
 
 	// An old wrapper would ignore Function, Secrets and Limits, and simply run Command. If the job uses any of them,
@@ -275,7 +277,7 @@ func startKey(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) stri
 }
 
 // startSlot returns the [saltpeter.CommandSpec.Slot] of a target. Retries and catch-ups inherit the scheduled time of
-// their first run. Each failure that the machine has reported begins a new slot, which either epoch may take.
+// their first run. Each failure that the machine has reported begins a new slot, which either history may take.
 func startSlot(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) string {
 	if target.Reboot != nil && target.Reboot.Step != saltpeter.StepCommand {
 		return ""
@@ -295,8 +297,8 @@ func startSlot(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) str
 	if run.Tick == 0 && run.PlannedFor == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s %q %q %d %d %d",
-		view.ClusterID(), target.Machine, run.Job, run.Tick, run.PlannedFor, failures)
+	origin, _ := view.Lineage()
+	return fmt.Sprintf("%s %q %q %d %d %d", origin, target.Machine, run.Job, run.Tick, run.PlannedFor, failures)
 }
 
 // commandEnv returns the environment variables for a command. They are the job's variables plus the run's, and the

@@ -98,12 +98,23 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnvelope(out.Term)); err != nil {
 		a.Log.Debug("failed to delete the removed node's record, will retry", "node", name, "err", err)
 	}
-	for _, m := range a.Node.Members() {
-		if m.Voter {
-			out.Left++
-		}
-	}
+	out.Left = a.countVoters()
 	return out, nil
+}
+
+func (a *Admitter) countVoters() int {
+	return len(slices.DeleteFunc(a.Node.Members(), func(m cluster.Member) bool { return !m.Voter }))
+}
+
+// RecordVoters commits the number of voters, if it has changed and the rules allow that.
+func (a *Admitter) RecordVoters(ctx context.Context, env fsm.Envelope) error {
+	view := a.Roster.State.View()
+	count := a.countVoters()
+	if recorded, _ := view.Voters(); recorded == count || !view.RulesActive(fsm.CodeRules9) {
+		return nil
+	}
+	_, err := a.Committer.Propose(ctx, cluster.Normal, env, &fsm.SetVoters{Count: count})
+	return err
 }
 
 // TransferLeadership lets another node take over as the leader. It is the leader's side of [ClusterAdmin.Transfer].
@@ -185,12 +196,19 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 // findMember returns the member with the given name or ID.
 func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 	var names []string
-	members := a.Node.Members()
-	for _, m := range members {
+	var found []cluster.Member
+	for _, m := range a.Node.Members() {
 		if m.ID == nameOrID || a.Roster.NameOf(m.ID) == nameOrID {
-			return m, nil
+			found = append(found, m)
 		}
 		names = append(names, a.Roster.NameOf(m.ID))
+	}
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	if len(found) > 1 {
+		return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "several members are named %s", nameOrID).
+			WithHint("give the ID instead: spctl cluster members -o json")
 	}
 	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).
 		WithHint("members: %s", strings.Join(names, ", "))

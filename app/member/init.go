@@ -18,8 +18,7 @@ import (
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	state := m.Standing // as of this node's startup
 	if state == Removed {
-		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
-			WithHint("empty its data directory to reuse it")
+		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("%s", m.removalReason())
 	}
 	// The node already has a cluster, from an earlier Init, a join or a static configuration. Init then changes
 	// nothing, and succeeds as long as the node is the only member.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
@@ -40,7 +41,8 @@ func (m *Membership) checkAndRecordRaftLogExists() error {
 // checkMayReturn returns an error if the other members report that this node runs on an old copy of its data
 // directory, or that one of them was recovered without it.
 func (m *Membership) checkMayReturn() error {
-	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
+	timeout := peer.StatusTimeout * time.Duration(max(m.opts.Node.RaftMultiplier, 1)) // for about three round trips
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	// originalAddr is set if the node that the directory was copied from is still running.

@@ -131,10 +131,17 @@ func (m *Membership) joinOrWatchMembership(ctx context.Context) error {
 	case Clustered:
 		return m.watchMembership(ctx)
 	case Removed:
-		m.setProblem(ErrRemoved.Error() + ": " + m.identity().Removed)
+		m.setProblem(ErrRemoved.Error() + ": " + m.removalReason())
 		m.opts.Log.Error("this node is idle", "err", m.Problem())
 	}
 	return nil
+}
+
+func (m *Membership) removalReason() string {
+	if m.identity().LeftBehind {
+		return leftBehindReason // an older version has stored advice that can lose data
+	}
+	return m.identity().Removed
 }
 
 // identity returns the current contents of node.json.

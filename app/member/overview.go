@@ -169,6 +169,7 @@ func (o *ClusterAdmin) addLinks(
 	out *api.ClusterMember, host *health.HostReport, reports map[string]health.Report, hasLeader bool,
 ) {
 	out.RoundTrips = map[string]int64{}
+	var faultyLinks []string
 	for id, report := range reports {
 		name := cmp.Or(o.Roster.NameOf(id), id)
 		if !report.OK {
@@ -176,18 +177,26 @@ func (o *ClusterAdmin) addLinks(
 		}
 		if slices.Contains(host.Unreached, id) {
 			out.Stuck = max(out.Stuck, "has no reliable link to "+name) // the same one each time, if there are several
+			faultyLinks = append(faultyLinks, name)
 		} else if millis, ok := host.Trips[id]; ok {
 			out.RoundTrips[name] = millis
 			if host.IsTooFar(id) && len(o.Backlog()) == 0 { // busy nodes answer slowly on any network
 				out.Stuck = max(out.Stuck, "has a round trip to "+name+" that is too long for its raft_multiplier")
+				faultyLinks = append(faultyLinks, name)
 			}
 		}
 	}
+
+	ownFault := ""
 	if len(reports) > 1 {
-		out.Stuck = cmp.Or(out.Stuck, host.Shortfall(hasLeader))
+		ownFault = host.Shortfall(hasLeader)
 	}
 	if len(reports) > 2 { // machines don't check a smaller cluster
-		out.Stuck = cmp.Or(out.Stuck, o.describeBlockedMachine(o.Roster.Lookup(out.ID).Gateway))
+		ownFault = cmp.Or(ownFault, o.describeBlockedMachine(o.Roster.Lookup(out.ID).Gateway))
+	}
+	out.Stuck = cmp.Or(out.Stuck, ownFault)
+	if len(faultyLinks) == 1 && ownFault == "" {
+		out.FaultyLinkTo = faultyLinks[0]
 	}
 }
 

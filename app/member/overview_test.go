@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
 )
 
@@ -39,6 +41,32 @@ func TestMaintenanceSuspendsBlockedMachine(t *testing.T) {
 
 			if got := admin.describeBlockedMachine(url); (got != "") != test.wantBlocked {
 				t.Errorf("got %q, want a blocked machine: %t", got, test.wantBlocked)
+			}
+		})
+	}
+}
+
+func TestFaultyLinkIsNamedOnlyIfItIsTheOnlyFault(t *testing.T) {
+	tests := []struct {
+		name string
+		host health.HostReport
+		want string
+	}{
+		{"one link", health.HostReport{Unreached: []string{"c"}}, "c"},
+		{"two links", health.HostReport{Unreached: []string{"a", "c"}}, ""},
+		{"a link and the disk", health.HostReport{Unreached: []string{"c"}, WriteMillis: 5000}, ""},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			admin := &ClusterAdmin{Roster: commit.NodeDirectory{State: apptest.NewStore(t, nil).Store}}
+			reports := map[string]health.Report{"a": {OK: true}, "b": {OK: true}, "c": {OK: true}}
+			test.host.DiskFree = 1 << 40
+			var member api.ClusterMember
+
+			admin.addLinks(&member, &test.host, reports, true)
+
+			if member.FaultyLinkTo != test.want || member.Stuck == "" {
+				t.Errorf("member = %+v, want it stuck, with the faulty link %q", member, test.want)
 			}
 		})
 	}

@@ -40,14 +40,18 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 	return nil
 }
 
+// leftBehindReason explains why a node stays out after another node's recovery. No node knows which side was meant.
+const leftBehindReason = "the cluster was recovered without it, and this node's data may be the newer. " +
+	"If that recovery was a mistake, keep this data, and see \"Undo a recovery\" in: spctl help recovery. " +
+	"Otherwise empty its data and log directories, to let it join again"
+
 // recordRemoval makes this node stay out of its cluster, and restarts it.
 func (m *Membership) recordRemoval(verdict cluster.JoinResponse) error {
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		id.Removed = verdict.Reason
 		id.LeftBehind = verdict.Recovered
 		if verdict.Recovered {
-			id.Removed = "the cluster was recovered without it; " +
-				"to let it join again, empty its data and log directories"
+			id.Removed = leftBehindReason
 		}
 		return nil
 	})

@@ -125,7 +125,7 @@ func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
 		before = min(cmp.Or(before, info.LastIndex+1), info.LastIndex+1)
 	}
 	if info.LeftBehind {
-		printStdout("Another node was already recovered. Continue only if its cluster is gone for good.\n")
+		printStdout("Another node was already recovered. Continue only if its cluster is gone, or stopped for good.\n")
 	}
 	if info.Damage != nil && info.WasClustered {
 		printStdout("Its cluster may have MORE members than those above. If one has intact data, replace this node " +

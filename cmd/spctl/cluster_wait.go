@@ -162,7 +162,11 @@ func (g clusterGoal) findObstacles(cluster *api.Cluster) []string {
 
 	var ofMembers []string
 	healthy := 0
+	toStop := slices.IndexFunc(cluster.Members, g.isToStop)
 	for _, m := range cluster.Members {
+		if toStop >= 0 && m.FaultyLinkTo == cluster.Members[toStop].Name {
+			m.Stuck = "" // that link won't be needed
+		}
 		switch hasReported := m.Wrappers != nil; {
 		case g.isToStop(m):
 		case m.Obstacle() == "" && hasReported:
@@ -174,7 +178,7 @@ func (g clusterGoal) findObstacles(cluster *api.Cluster) []string {
 
 	isReady := cluster.Healthy
 	if g.canStop != "" {
-		isReady = healthy > cluster.Voters/2 && slices.ContainsFunc(cluster.Members, g.isToStop)
+		isReady = healthy > cluster.Voters/2 && toStop >= 0
 	}
 	switch {
 	case isReady:

@@ -25,6 +25,10 @@ func TestClusterWait(t *testing.T) {
 	a, b, c, down, copying := member("a"), member("b"), member("c"), member("c"), member("c")
 	down.State = "unreachable"
 	copying.MissingSegments = 1
+	bWithoutC, cWithoutB := b, c
+	bWithoutC.Stuck, bWithoutC.FaultyLinkTo = "has no reliable link to c", "c"
+	cWithoutB.Stuck, cWithoutB.FaultyLinkTo = "has no reliable link to b", "b"
+	brokenLink := status(a, bWithoutC, cWithoutB)
 	all := status(a, b, c)
 	all.FailedChecks = []api.Check{{Check: "notify"}}
 	type answers = []*api.Cluster // they repeat; nil is a failed connection
@@ -44,6 +48,8 @@ func TestClusterWait(t *testing.T) {
 		{"stop that node", clusterGoal{canStop: "c"}, answers{status(a, b, down)}, 3, "<nil>"},
 		{"stop another", clusterGoal{canStop: "b"}, answers{status(a, b, down)}, 60, "c: does not answer"},
 		{"output is missing", clusterGoal{canStop: "b"}, answers{status(a, b, copying)}, 60, "copying output"},
+		{"stop one end of a broken link", clusterGoal{canStop: "c"}, answers{brokenLink}, 3, "<nil>"},
+		{"stop the node between", clusterGoal{canStop: "a"}, answers{brokenLink}, 60, "no reliable link"},
 		{"two voters", clusterGoal{canStop: "b"}, answers{status(a, b)}, 0, "2 voters"},
 		{"wrong name", clusterGoal{canStop: "d"}, answers{all}, 0, "no member"},
 	}

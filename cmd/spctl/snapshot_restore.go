@@ -109,6 +109,8 @@ func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 		currentIndex, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
 	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
+		c.stderr("Keep that cluster's hosts OFF. Once maintenance ends here, this copy competes with it for every " +
+			"start, and some commands can run twice. In a drill, leave maintenance on.\n")
 	}
 	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; "+
 		"their commands keep running. Maintenance will be on.\n", plan.Unfinished)
@@ -124,6 +126,9 @@ func (c *cli) showRestoreResult(r *api.Restored) {
 	restoredNodes := r.Reached
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
 		"Check, then: spctl maintenance off --all\n", restoredNodes, r.Members, r.Epoch, r.Index)
+	if r.Backup.Cluster != r.Cluster {
+		text += "first make sure that the old cluster stays off: this copy would compete with it\n"
+	}
 	if r.Ended > 0 {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}

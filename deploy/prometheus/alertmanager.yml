@@ -13,7 +13,7 @@ route:
       group_by: [cluster]
     - matchers: ['alertname =~ "SaltpeterNodeDoesNotAnswer|SaltpeterNodeStopped"']
       group_by: [cluster, name]
-    # Whatever has cost the reserve has an alert of its own.
+    # Whatever has cost the reserve has an alert of its own. A removed node has SaltpeterTooFewVoters.
     - matchers: ['alertname = SaltpeterCannotLoseANode']
       receiver: nobody
     - matchers: ['alertname = SaltpeterJobFailed', 'known = true']

@@ -98,6 +98,7 @@ var commandTriggers = map[string]trigger{
 	"Restore":        byRestore,
 	"BeginEpoch":     byRecovery,
 	"ForgetNode":     byRemoval,
+	"SetVoters":      byRemoval,
 	"LoseSegments":   byOutputLoss,
 
 	"CatchUp":            byCatchUp,

@@ -118,6 +118,9 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		waitForFailure(i, "both clusters start the jobs")
 	}
+	for range 5 { // each wrapper dials node 3 first in one of three cases
+		tc.spctl(1, 0, "exec", "-y", "m*", "--", "true")
+	}
 	tc.stopNode(1, syscall.SIGKILL)
 	tc.startNode(1, all...)
 	waitForFailure(1, "both clusters start the jobs")
@@ -127,13 +130,16 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 	tc.startNode(1, all...)
 	tc.startNode(2, all...)
 	waitForFailure(1, "recovered without it")
-	waitForFailure(2, "recovered without it")
+	waitForFailure(2, "Undo a recovery")
 
 	tc.stopNode(3, syscall.SIGKILL)
 	tc.stopNode(1, syscall.SIGTERM)
 	tc.runRecover(1, 0, "-y")
 	tc.startNode(1, all...)
 	tc.spctl(1, 0, "cluster", "wait")
+	if got := tc.spctl(1, 0, "runs", "--cause", "exec", "-o", "name"); len(strings.Fields(got)) != 5 {
+		t.Errorf("runs after undoing the recovery = %s, want the majority's five", got)
+	}
 }
 
 func TestRecoverAsRootKeepsOwnerOfFiles(t *testing.T) {

@@ -43,9 +43,11 @@ var scenes = []scene{
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},
 	{"haproxy", func(r *rig) { useBalancer(r, "HAProxy") }},
 	{"backup", restoreNightlyBackup},
+	{"lost-reserve", removeNodeWithoutReplacement},
 	{"patch-night", patchAndRebootEveryHost}, // late, because reboots hold back messages for five minutes
 	{"all-down", stopAllNodes},
 	{"lost-majority", recoverAndBootLostHosts},
+	{"foreign-restore", restoreBesideOldCluster},
 	{"quickstart", growFromQuickstart},
 	{"upgrade", upgradeAndGoBack}, // must be last, because it leaves the last release installed
 }

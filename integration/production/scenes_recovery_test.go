@@ -4,6 +4,7 @@ package production
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -58,6 +59,62 @@ func recoverAndBootLostHosts(r *rig) {
 	r.runOnEach(lost, "systemctl stop saltpeter; rm -r /var/{lib,log}/saltpeter; systemctl start saltpeter")
 	r.run("salt-1", "spctl cluster wait --voters 3")
 	r.waitForSalt(masters, minions...)
+}
+
+// removeNodeWithoutReplacement removes the dead node salt-3, whose replacement has a wrong key at first. The alert
+// after an hour is left to TestShrunkClusterIsReportedAfterAnHour.
+func removeNodeWithoutReplacement(r *rig) {
+	expectPages := r.watchPages()
+	r.run("salt-3", `systemctl stop saltpeter; rm -r /var/{lib,log}/saltpeter
+		cp -p /etc/saltpeter.key good.key; spctl keygen > /etc/saltpeter.key`)
+	r.runUntilOK("salt-1", "spctl cluster remove salt-3")
+	r.run("salt-3", "systemctl start saltpeter")
+	defer func() {
+		r.run("salt-3", "mv good.key /etc/saltpeter.key; systemctl restart saltpeter")
+		r.run("salt-1", "spctl cluster wait --voters 3")
+		r.runUntilOK("salt-1", "spctl cluster health > health; ! grep shrunk health")
+	}()
+
+	r.waitForAlert("alertname=SaltpeterNoReserve")
+	expectPages()
+	r.run("salt-1", "spctl cluster status | grep -w HEALTHY; spctl cluster wait")
+	r.run("salt-2", "spctl cluster health | grep 'warn.*shrunk to 2 voters'")
+	r.run("monitor", "amtool config routes test --config.file /etc/prometheus/alertmanager.yml "+
+		"--verify.receivers pager alertname=SaltpeterTooFewVoters")
+
+	condition := regexp.MustCompile(`if: (spctl cluster wait)(.*)`).FindStringSubmatch(r.readPatchNightJobs())
+	r.run("salt-1", fmt.Sprintf("touch /run/reboot-required; trap 'rm /run/reboot-required' EXIT\n"+
+		"code=0; (%s --timeout 5s%s) || code=$?; test $code = 2", condition[1], condition[2]))
+}
+
+// restoreBesideOldCluster restores a backup into a new cluster on salt-3, while the other two nodes keep running.
+func restoreBesideOldCluster(r *rig) {
+	const paths = "/var/lib/saltpeter /var/log/saltpeter /etc/saltpeter-node.yaml"
+	r.run("salt-3", `spctl snapshot save --force drill.backup; systemctl stop saltpeter
+		for path in `+paths+`; do mv $path $path.kept; done
+		grep -v ^join /etc/saltpeter-node.yaml.kept > /etc/saltpeter-node.yaml
+		echo 'advertise: 10.0.1.13' >> /etc/saltpeter-node.yaml; systemctl start saltpeter`)
+	defer func() {
+		r.run("salt-3", `systemctl stop saltpeter
+			for path in `+paths+`; do rm -r $path; mv $path.kept $path; done
+			systemctl start saltpeter; spctl cluster wait --voters 3`)
+	}()
+	r.run("salt-3", "spctl cluster wait; spctl snapshot restore --foreign -y drill.backup")
+	isDeclined := func() bool {
+		const script = "for run in $(spctl runs tick --limit 5 -o name); do spctl runs machines $run -o json; done"
+		return strings.Contains(r.run("salt-1", script)+r.run("salt-3", script), "as a second cluster")
+	}
+
+	r.checkTicks(2 * tickInterval)
+	if isDeclined() {
+		r.Error("a drill under maintenance has cost a start")
+	}
+
+	r.run("salt-3", "spctl maintenance off --all")
+	if !r.pollUntil(time.Now().Add(maxWait/3), isDeclined) {
+		r.Error("no machine has declined a start of the second cluster")
+	}
+	r.checkTicks(3 * tickInterval) // checkWorkload then finds any command that ran twice
 }
 
 // growFromQuickstart follows the quickstart on salt-1, and then the production page.

@@ -302,3 +302,6 @@ func Decode(b []byte) (*Message, error) {
 	}
 	return m, nil
 }
+
+// TokenRefused is the text with which a gateway refuses a launch's token. Released nodes send it, so it can't change.
+const TokenRefused = "token refused"

@@ -55,6 +55,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertMissed:      "SaltpeterJobFailed",
 	saltpeter.AlertLate:        "SaltpeterJobFailed",
 	saltpeter.AlertQuorum:      "SaltpeterCannotLoseANode",
+	saltpeter.AlertVoters:      "SaltpeterTooFewVoters",
 	saltpeter.AlertSalt:        "SaltpeterNoSaltMaster",
 	saltpeter.AlertConfig:      "SaltpeterConfigInvalid",
 	saltpeter.AlertMaintenance: "SaltpeterMaintenanceForgotten",

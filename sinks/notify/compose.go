@@ -62,6 +62,8 @@ type Composer struct {
 	LastSuccess func(run uint64) (saltpeter.Target, bool)
 	// Description returns a job's description, or "" if it has none or no longer exists.
 	Description func(job string) string
+	// HasShrunk reports whether the cluster has had three voters, and now has fewer. It may be nil.
+	HasShrunk func() bool
 }
 
 // compose builds one message for the events, with one Change for each. It skips output events whose output is blank,

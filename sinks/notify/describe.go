@@ -45,6 +45,9 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		c.describeDroppedPlannedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
+		if change.Kind == saltpeter.AlertQuorum && change.Over && c.HasShrunk != nil && c.HasShrunk() {
+			change.Title = "The cluster now has fewer than three voters, and can't survive a node failure"
+		}
 	case change.Over: // the job's alert is resolved
 		change.fillFromResolvedEvent(e)
 		change.Title += c.describeSkippedMachines(e.Run)
@@ -98,6 +101,7 @@ func (c *Composer) describeDroppedPlannedStart(change *Change, e *saltpeter.Even
 // to use when the alert is resolved. The name of the alert's subject, if any, is appended to that title.
 var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle string }{
 	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
+	saltpeter.AlertVoters:      {"spctl cluster members", "The cluster now has enough voters"},
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
 	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
 	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},

@@ -2,13 +2,18 @@ package runfiles
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // StartedRuns is the path of a file that remembers about the last 100,000 commands that a machine has started. Nodes
@@ -31,6 +36,13 @@ func (path StartedRuns) Add(key string) (isNew bool) {
 	return !isKnown
 }
 
+// OfOrigin returns the path that the wrappers of the cluster origin use, given that of cluster's wrappers. A state
+// directory whose path lacks the cluster's ID is the same for both.
+func (path StartedRuns) OfOrigin(cluster, origin string) StartedRuns {
+	dirOf := func(id string) string { return "/" + fileutil.SafeName(id) + "/" }
+	return StartedRuns(strings.Replace(string(path), dirOf(cluster), dirOf(cmp.Or(origin, cluster)), 1))
+}
+
 // ClaimSlot reports whether a slot belongs to the epoch. The first epoch to ask gets it. The empty slot belongs to all.
 func (path StartedRuns) ClaimSlot(slot string, epoch uint64) bool {
 	claimant := binary.BigEndian.AppendUint16(nil, uint16(epoch))
@@ -43,6 +55,7 @@ func (path StartedRuns) findOrAdd(firstPage int64, key string, value []byte) (st
 	if path == "" || key == "" {
 		return nil, false
 	}
+	_ = os.MkdirAll(filepath.Dir(string(path)), 0o700) // another cluster's directory may not exist yet
 	f, err := os.OpenFile(string(path), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, false
