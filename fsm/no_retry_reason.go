@@ -77,6 +77,9 @@ func (s *state) describeDangerOfRetry(r *run) string {
 		case saltpeter.ReasonRebootFailed:
 			return "a reboot has failed, and a retry would take more machines down"
 		case saltpeter.ReasonRepeated:
+			if s.distinguishesHistories() {
+				return "a machine had already started it, for a second cluster or before a rollback of the nodes"
+			}
 			return "the nodes were probably rolled back, and a retry could repeat the command"
 		}
 	}

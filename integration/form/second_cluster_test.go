@@ -20,7 +20,7 @@ saltpeter_config: {waiting_wrappers: false, start_window: 2s, silence_to_ping: 1
 bill:
   schedule: '*/10 * * * * *'
   targets: m1
-  command: echo "$SP_JOB_INSTANCE" >> ` + tc.dir + `/ran; sleep 4
+  command: date +%s >> ` + tc.dir + `/ran; sleep 4
   retry: {times: 1, delay: 3s}
 `)
 }
@@ -41,7 +41,7 @@ func (tc *testCluster) countExecutions(nodes ...int) int {
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	return strings.Count(string(text), "bill_"+strconv.FormatInt(due, 10))
+	return strings.Count("\n"+string(text), "\n"+strconv.FormatInt(due/10, 10)) // all but the last digit
 }
 
 func TestTwoRecoveriesRepeatNothing(t *testing.T) {
