@@ -28,7 +28,7 @@ func FailingChannels(readers []saltpeter.FeedReader, now time.Time) (alerts []sa
 }
 
 // searchOutageTime is how long a search server may fail without an alert. Its documents wait meanwhile.
-const searchOutageTime = 5 * time.Minute
+const searchOutageTime = time.Hour
 
 // checkSearchServers warns of each search server that has not accepted documents for a while.
 func (f *Findings) checkSearchServers(readers []saltpeter.FeedReader, now time.Time) {

@@ -153,8 +153,8 @@ func TestSearchServerThatKeepsFailingHasAlert(t *testing.T) {
 		age          time.Duration
 		wantAlerts   int
 	}{
-		{"restart", saltpeter.ReaderElasticsearch, 4 * time.Minute, 0},
-		{"outage", saltpeter.ReaderOpensearch, 5 * time.Minute, 1},
+		{"restart", saltpeter.ReaderElasticsearch, 59 * time.Minute, 0},
+		{"outage", saltpeter.ReaderOpensearch, time.Hour, 1},
 		{"another reader", saltpeter.ReaderHeartbeat, time.Hour, 0},
 	}
 	for _, test := range tests {

@@ -75,7 +75,7 @@ func removeNodeWithoutReplacement(r *rig) {
 		r.runUntilOK("salt-1", "spctl cluster health > health; ! grep shrunk health")
 	}()
 
-	r.waitForAlert("alertname=SaltpeterNoReserve")
+	r.waitForAlert("alertname=SaltpeterNodeDown")
 	expectPages()
 	r.run("salt-1", "spctl cluster status | grep -w HEALTHY; spctl cluster wait")
 	r.run("salt-2", "spctl cluster health | grep 'warn.*shrunk to 2 voters'")
