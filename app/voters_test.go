@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/member"
 )
 
 // voterMessages returns the types of the messages about too few voters that were due to the channels.
@@ -58,22 +59,25 @@ func TestShrunkClusterIsReportedAfterAnHour(t *testing.T) {
 	})
 }
 
-func TestNameOfTwoMembersRemovesNeither(t *testing.T) {
+func TestMemberCannotTakeAnothersName(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
 		tc.stop("c")
 		tc.adjustOptions = func(_ string, o *Options) { o.Node.Name = "n-b" }
+
 		tc.start("c")
 		time.Sleep(20 * time.Second)
-		leader := tc.leader()
 
-		_, err := leader.members.Remove(tc.t.Context(), saltpeter.Actor{}, "n-b", true)
-
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || len(leader.node.Members()) != 3 {
-			tc.t.Errorf("removal = %v, and %d members are left; want a conflict", err, len(leader.node.Members()))
+		if name := tc.nodes["a"].roster.NameOf("c"); name != "n-c" {
+			tc.t.Errorf("the others know the node as %s, want n-c", name)
 		}
-		health, _ := leader.members.Health(tc.t.Context())
+		health, _ := tc.nodes["c"].members.Health(tc.t.Context())
 		if text := fmt.Sprint(health.Checks); !strings.Contains(text, "two members have this name") {
 			tc.t.Errorf("health = %s, want a warning about the name", text)
+		}
+		_, err := tc.nodes["c"].admitter.Remove(tc.t.Context(), member.AdminRequest{Node: "n-b"})
+		if err == nil || !strings.Contains(err.Error(), "several members") {
+			tc.t.Errorf("removal = %v, want a refusal of the ambiguous name", err)
 		}
 	})
 }

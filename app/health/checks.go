@@ -161,7 +161,7 @@ func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]st
 		hint := noHint
 		if slices.Contains(ofDuplicates, fault) {
 			hint = "stop the nodes of the cluster that you don't want, empty their data directories, " +
-				"and start them with --join"
+				"and start them with --join; after a recovery by mistake, first read: spctl help recovery"
 		}
 		f.Add(api.LevelFail, "cluster", noNode, hint, "%s", fault)
 		f.raise(saltpeter.AlertHealth, membershipAlertName, "The cluster is unhealthy: "+fault)

@@ -1,9 +1,11 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +48,10 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	self.Gateway = facts.Gateway
 	self.Files = facts.Files
 	self.Salt = facts.Salt
+	hasSameName := func(n fsm.NodeRecord) bool { return n.Name == self.Name && n.ID != self.ID }
+	if slices.ContainsFunc(a.Roster.State.View().Nodes(), hasSameName) {
+		self.Name = cmp.Or(a.Roster.Lookup(self.ID).Name, self.Name) // the others keep using its former name
+	}
 
 	// An older leader would drop this field. The stored record would then never match, and Run would send it forever.
 	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {

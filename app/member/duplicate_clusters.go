@@ -104,7 +104,7 @@ func (m *Membership) Faults() []string {
 // unconfirmedAddressFaults returns a fault message while this node is waiting for the other members to confirm its
 // address. During that time, the node can't take part in elections. It returns nil once the address is confirmed.
 func (m *Membership) unconfirmedAddressFaults() []string {
-	if reason := m.node.Status().Silent; reason != "" { // Silent says why the node blocks its Raft traffic
+	if reason := m.node.Status().Silent; reason != "" && m.Standing != Removed { // a removed node has no address
 		return []string{reason}
 	}
 	return nil
