@@ -74,7 +74,7 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 
 		// An older run that has yet to launch will reach the machines that it names before r does. Clusters that
 		// haven't activated Rules3 ignore such a run.
-		if s.rulesActive(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
+		if s.rulesActive(checksOverlapByMachine) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
 			for _, name := range other.Machines {
 				busy[unique.Make(name)] = other.ID
 			}

@@ -32,7 +32,7 @@ const maxMissedStartsPerSkip = 1 << 20
 // alertOnMissedStart treats a missed start as a failure of j: it extends j's failure streak and raises an alert. It
 // does nothing if the start was skipped on purpose, for example because of maintenance.
 func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
-	if !a.s.rulesActive(CodeRules2) || !isMissedStart(skip.Reason) {
+	if !a.s.rulesActive(raisesAlerts) || !isMissedStart(skip.Reason) {
 		return
 	}
 
@@ -63,7 +63,7 @@ func (a *applier) emitAlertEvent(e saltpeter.Event) {
 // syncChannelReaders updates the list of change feed readers to match the configuration. Each notification channel gets
 // a reader. One more reader sends heartbeats, if any job has a heartbeat_url.
 func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
-	if !a.s.rulesActive(CodeRules2) {
+	if !a.s.rulesActive(raisesAlerts) {
 		return
 	}
 

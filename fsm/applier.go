@@ -171,7 +171,7 @@ func (r *Refusal) withHint(format string, args ...any) *Refusal {
 // refused.
 func (s *state) formatCommandHint(command, name string) string {
 	// Clusters that haven't activated Rules5 use the name exactly as it is.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(usesRevisedWording) {
 		return "spctl " + command + " " + name
 	}
 	return plain.SpctlCommand(command, name)

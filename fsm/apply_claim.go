@@ -125,7 +125,7 @@ func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimR
 // isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. The leader supplies
 // only the reasons that the state machine can't work out itself, such as a missed start.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
-	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3)) ||
+	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(recordsSkipsOfChanges)) ||
 		(reason == saltpeter.SkipOverload && s.recordsBacklog()) ||
 		(reason == saltpeter.SkipRecovered && s.recordsSkipsOfRecovery())
 }
@@ -172,7 +172,7 @@ func (a *applier) checkScheduledRunCanStart(
 		return s.newOverlapSkip(blocker)
 	}
 	// Even a job that may overlap has a limit on its active runs.
-	if j.ActiveRuns > 0 && s.rulesActive(CodeRules1) && j.ActiveRuns >= s.activeRunLimit(j) {
+	if j.ActiveRuns > 0 && s.rulesActive(limitsActiveRuns) && j.ActiveRuns >= s.activeRunLimit(j) {
 		return s.newOverlapSkip(overlapBlocker{runID: s.newestActiveRunID(j)})
 	}
 	return saltpeter.Skip{}
@@ -190,14 +190,14 @@ func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 // isInShadowMode reports whether another scheduler still starts the group's jobs, as during a migration. This cluster
 // then creates no runs for those jobs. It only records a skip each time a job would have run.
 func (s *state) isInShadowMode(group string) bool {
-	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
+	return s.rulesActive(allowsShadowMode) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
 // overlapCountsAsMissedStart decides how to record a start that was skipped because an earlier run was still active. It
 // returns true if the overlap is the scheduler's fault, in which case the start is recorded as "missed". A late
 // scheduler causes such overlaps by submitting several overdue starts at once.
 func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, previousTick int64) bool {
-	if !a.s.rulesActive(CodeRules1) || !a.jobsWithBacklog[j.Name] {
+	if !a.s.rulesActive(blamesOverlapsOnBacklog) || !a.jobsWithBacklog[j.Name] {
 		return false
 	}
 	// StatusRun is the finished run that is shown as the job's status. It tells how long the job takes.
@@ -207,7 +207,7 @@ func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, pre
 	}
 
 	// A result that had to wait for a leader makes its run look longer than it was.
-	if a.s.rulesActive(CodeRules6) && statusRun.EndedMillis > claim.Tick*1000 {
+	if a.s.rulesActive(excusesOverlapsInOutages) && statusRun.EndedMillis > claim.Tick*1000 {
 		return true
 	}
 

@@ -58,7 +58,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	if len(picked) == 0 {
 		// If the run was canceled, r.Text already says why. Otherwise only maintenance skips a waiting target.
 		allSkipped := r.Counts.Skipped() == r.Counts.Total()
-		if isFirstBatch && allSkipped && r.Text == "" && s.rulesActive(CodeRules5) {
+		if isFirstBatch && allSkipped && r.Text == "" && s.rulesActive(recordsEndReasons) {
 			r.Text = "its machines came under maintenance while they waited"
 		}
 		a.finishRunIfDone(r)
@@ -142,7 +142,7 @@ func (a *applier) recordCancelReasonAfterWait(r *run) string {
 
 	reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r)
 	// Nodes that predate Rules5 don't store the reason, and all nodes must reach the same state.
-	if reason != "" && a.s.rulesActive(CodeRules5) {
+	if reason != "" && a.s.rulesActive(recordsEndReasons) {
 		r.Text = reason
 	}
 	return reason

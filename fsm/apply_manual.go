@@ -35,7 +35,7 @@ func (c *StartRun) apply(a *applier) any {
 	}
 
 	// Maintenance that is active now doesn't prevent a start that is planned for later.
-	isForLater := req.At != 0 && s.rulesActive(CodeRules5) // older rules ignore req.At
+	isForLater := req.At != 0 && s.rulesActive(allowsPlannedStarts) // older rules ignore req.At
 	if obstacles.window != nil && !isForLater {
 		return a.refuseStartDuringWindow(obstacles.window)
 	}
@@ -120,7 +120,7 @@ func (c *RunCommand) apply(a *applier) any {
 	if len(a.env.Groups) > 0 {
 		return newRefusal(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
 	}
-	if c.Request.At != 0 && s.rulesActive(CodeRules5) {
+	if c.Request.At != 0 && s.rulesActive(allowsPlannedStarts) {
 		return newRefusal(saltpeter.CodeInvalid, "spctl exec can't be planned for later")
 	}
 	def, err := saltpeter.DecodeJob(c.Definition)
@@ -147,7 +147,7 @@ func (c *RunCommand) apply(a *applier) any {
 	}
 	s.removedJobs.Delete(j.Name) // that set holds inactive jobs without runs, and j is about to get one
 	j.Digest = digest
-	if s.rulesActive(CodeRules6) {
+	if s.rulesActive(prunesRefusedExecJobs) {
 		// A refusal leaves j without runs. A node that loads a snapshot then marks it, so all nodes must.
 		defer s.markRemovedJobForPruning(j)
 	}
@@ -187,7 +187,7 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 // keyPrefix returns the text that is stored before the caller's idempotency keys. Before Rules6, all callers share
 // their keys.
 func (a *applier) keyPrefix() string {
-	if !a.s.rulesActive(CodeRules6) {
+	if !a.s.rulesActive(separatesCallersKeys) {
 		return ""
 	}
 	return a.env.KeyPrefix

@@ -177,7 +177,7 @@ func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 
 	if !isWrapperless && update.AtMillis >= minResultDelayMillis && a.s.usesReportedDurations() {
 		return max(t.GrantedMillis, a.env.Millis-int64(min(update.AtMillis, maxMillis)))
 	}
-	if !isWrapperless || !a.s.rulesActive(CodeRules5) {
+	if !isWrapperless || !a.s.rulesActive(datesWrapperlessStarts) {
 		return a.env.Millis
 	}
 
@@ -220,7 +220,7 @@ func canStoreChunk(update *saltpeter.Update) bool {
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	t := r.mutableTarget(i)
 	job := a.s.definitionOfRun(r)
-	withinChunkLimit := !a.s.rulesActive(CodeRules2) || update.Seq <= maxStoredChunks(job)
+	withinChunkLimit := !a.s.rulesActive(limitsOutputChunks) || update.Seq <= maxStoredChunks(job)
 
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	switch {
@@ -260,7 +260,7 @@ func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Fr
 	oldSize := r.outputSize()
 	t.StoredBytes += uint64(len(frame.Data))
 	r.storedBytes += uint64(len(frame.Data))
-	if a.s.rulesActive(CodeRules2) {
+	if a.s.rulesActive(countsOutputOverhead) {
 		r.OutputOverhead += uint64(outlog.FrameOverhead(key, frame))
 	}
 	a.s.updateOutputTotals(r, oldSize)
@@ -300,7 +300,7 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 	switch {
 	case update.Cause == saltpeter.EndKill:
 		result.state = saltpeter.Killed
-	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(CodeRules2):
+	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(letsMachinesDecline):
 		result.state = saltpeter.Unmatched
 	case update.Cause == saltpeter.EndRepeated && a.s.recordsRepeatedStarts():
 		result.state = saltpeter.NotStarted

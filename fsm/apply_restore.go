@@ -225,7 +225,7 @@ func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[u
 			incomplete := restored.mutableRun(r.Num)
 			missingBytes += restored.markOutputMissing(incomplete)
 			// Clusters that haven't activated Rules5 don't set these flags.
-			if old.rulesActive(CodeRules5) || restored.rulesActive(CodeRules5) {
+			if old.rulesActive(marksUnrestoredOutput) || restored.rulesActive(marksUnrestoredOutput) {
 				incomplete.OutputDropped = true
 				incomplete.OutputNotRestored = true
 			}

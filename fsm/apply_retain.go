@@ -43,13 +43,13 @@ func (c *Retain) apply(a *applier) any {
 		now = s.advanceRetentionClock(now, clockSuspect)
 	}
 
-	if s.rulesActive(CodeRules5) {
+	if s.rulesActive(recordsDiskLimit) {
 		s.DiskLimit = c.Disk // how the leader derived the output limit from the size of the disks
 	}
 	s.endDeletionDelayIfDue(now) // a lowered history limit takes effect after a delay
 	a.pruneExpiredRecords(now)
 	feedLimit := c.Feed // how many bytes of events fit on the disks, or 0 to leave the limit unchanged
-	if feedLimit > 0 && s.rulesActive(CodeRules3) {
+	if feedLimit > 0 && s.rulesActive(fitsHistoryToDisks) {
 		a.effects.trimFeed(feedLimit)
 	}
 
@@ -126,7 +126,7 @@ const overfullIntervalMillis = 60 * 1000
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
 	fitsOnDisks := c.Output // 0 leaves the limit unchanged
-	if fitsOnDisks <= 0 || !s.rulesActive(CodeRules3) {
+	if fitsOnDisks <= 0 || !s.rulesActive(fitsHistoryToDisks) {
 		return limit
 	}
 

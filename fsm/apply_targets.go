@@ -16,7 +16,7 @@ import (
 func (c *SetTargets) apply(a *applier) any {
 	result := a.setTargets(c)
 	_, accepted := result.(Done)
-	if accepted && c.Launch && a.s.rulesActive(CodeRules5) {
+	if accepted && c.Launch && a.s.rulesActive(launchesWithTargets) {
 		const firstBatch = 0
 		return a.launchBatch(c.Run, firstBatch, launchWithWrapper)
 	}
@@ -94,7 +94,7 @@ func (c *EndTargets) apply(a *applier) any {
 
 	// A waiting target that may no longer start, for example because of maintenance, is skipped instead of failed.
 	// Clusters that haven't activated Rules5 fail it.
-	maySkip := a.s.rulesActive(CodeRules5) && r.State == saltpeter.RunRunning
+	maySkip := a.s.rulesActive(rechecksWaitingRuns) && r.State == saltpeter.RunRunning
 	cancelReason := "" // why the whole run may no longer start
 	deadlinePassed := false
 	if maySkip {
@@ -133,7 +133,8 @@ func (c *EndTargets) apply(a *applier) any {
 func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
 	oldState, newState := end.From, end.State
 	// A machine declines a launch if its own Salt data doesn't match the job's targets.
-	declined := oldState == saltpeter.Launched && newState == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
+	declined := oldState == saltpeter.Launched && newState == saltpeter.Unmatched &&
+		a.s.rulesActive(letsMachinesDecline)
 	mayInfer := isValidEndForSilentMachine(oldState, newState) || declined || canInferWrapperlessResult(t, newState)
 
 	switch {
@@ -204,7 +205,7 @@ func (c *EndRun) apply(a *applier) any {
 
 	// If r is still queued behind another run, it has missed its deadline for starting (start_within). It doesn't fail
 	// if it would have been canceled anyway. Clusters that haven't activated Rules5 don't check this.
-	if a.s.rulesActive(CodeRules5) && a.s.blockingRun(r) != nil {
+	if a.s.rulesActive(rechecksWaitingRuns) && a.s.blockingRun(r) != nil {
 		if reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return Done{}

@@ -229,7 +229,7 @@ func (c *LiftWindow) apply(a *applier) any {
 // ended, and w.Actor says by whom.
 func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
 	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
-	if a.s.rulesActive(CodeRules5) {
+	if a.s.rulesActive(recordsWindowInEvent) {
 		event.Window = &w
 	}
 	a.emitEvent(event)

@@ -27,7 +27,7 @@ func (r *run) requestedMachines() []string {
 // that failed. That is the case if the job sets number_of_targets and no user named the machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
 	// Clusters that haven't activated Rules3 always retry on the same machines.
-	if !a.s.rulesActive(CodeRules3) {
+	if !a.s.rulesActive(retriesOnOtherMachines) {
 		return false
 	}
 	return def.NumberOfTargets > 0 && r.Attempt.Whole // Whole is false if a user named the machines
@@ -124,7 +124,7 @@ func (s *state) machinePenaltiesForRetry(retry *run, retryLost bool) map[string]
 // twice or be counted twice.
 func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 	// Clusters that haven't activated Rules5 exclude nothing.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(limitsRetryPicks) {
 		return nil
 	}
 

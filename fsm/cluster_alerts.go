@@ -86,7 +86,7 @@ func channelsExcept(channels, others []string) []string {
 // to the cluster's other channels. If none of those works, it goes to all other channels.
 func (s *state) channelsOfClusterAlert(alert *saltpeter.Alert) []string {
 	settings := &s.revision.Settings
-	if alert.Kind != saltpeter.AlertChannel || !s.rulesActive(CodeRules6) {
+	if alert.Kind != saltpeter.AlertChannel || !s.rulesActive(reportsFailingChannels) {
 		return settings.Notify
 	}
 

@@ -74,7 +74,7 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 
 	// registerNewRun clears the list when j really starts, so a skipped start keeps it. Clusters that haven't activated
 	// Rules5 clear it here.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(keepsDependencySuccesses) {
 		j.SucceededDeps = nil
 	}
 	return true
@@ -84,7 +84,7 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 // waiting for their remaining dependencies. Those jobs must now wait for it to succeed again.
 func (s *state) forgetDependencySuccess(job string) {
 	// Clusters that haven't activated Rules5 keep the success.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(keepsDependencySuccesses) {
 		return
 	}
 	for _, name := range s.dependents.onSuccess[job] {
@@ -156,7 +156,7 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 // SP_AFTER.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	// Clusters that haven't activated Rules5 copy nothing.
-	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
+	if s.rulesActive(inheritsTrigger) && original != nil && original.Job == r.Job {
 		r.After = original.TriggeringRunID()
 	}
 }

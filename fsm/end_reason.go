@@ -22,7 +22,7 @@ const endReasonShift = 8
 // setTargetEndReason records why t ended, and replaces any earlier reason.
 func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 	// Clusters that haven't activated Rules5 record no reason.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(recordsEndReasons) {
 		return
 	}
 	const lowByte = 1<<endReasonShift - 1
@@ -35,7 +35,7 @@ func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
 	r.Text = text
 	// Clusters that haven't activated Rules5 store only the text.
-	if s.rulesActive(CodeRules5) {
+	if s.rulesActive(recordsEndReasons) {
 		r.EndReason = reason
 	}
 }

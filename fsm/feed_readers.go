@@ -72,7 +72,7 @@ func (s *state) removeFeedReader(name string) {
 // (Elasticsearch or OpenSearch) has one reader.
 func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 	// Clusters that haven't activated Rules1 leave the readers as they are.
-	if !a.s.rulesActive(CodeRules1) {
+	if !a.s.rulesActive(tracksSearchReaders) {
 		return
 	}
 

@@ -102,7 +102,7 @@ func (a *applier) updateJobAfterRun(j *job, r *run) {
 		j.ActiveRuns--
 	}
 	// Clusters that haven't activated Rules3 show the run that finished last as the job's status.
-	if !s.rulesActive(CodeRules3) {
+	if !s.rulesActive(choosesStatusRun) {
 		j.StatusRun = r.Num
 	}
 	if s.usesStarts() {
@@ -145,7 +145,7 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 	switch {
 	case r.numTargets() == 0:
 		return "no machine matched"
-	case allUnmatched && r.Selected == 0 && s.rulesActive(CodeRules5):
+	case allUnmatched && r.Selected == 0 && s.rulesActive(usesRevisedWording):
 		return "the job's targets no longer match its machines"
 	case allUnmatched:
 		return s.wordingForClusterVersion(noneMatchedOwnDataText)
@@ -155,7 +155,7 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0: // overlap is the only other reason to skip a machine
 		return "the job still runs on every machine that matched"
-	case pickedWithLimit && s.rulesActive(CodeRules5):
+	case pickedWithLimit && s.rulesActive(usesRevisedWording):
 		return "every machine that was picked has entered maintenance"
 	case r.Counts[saltpeter.Overlapping] > 0:
 		return "every machine that matched is under maintenance, or the job still runs there"

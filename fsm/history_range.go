@@ -104,7 +104,7 @@ func (s *state) hasRetentionPriority(r *run) bool {
 		return false
 	}
 	// Clusters that haven't activated Rules3 give no priority to the status run.
-	isStatusRun := j.StatusRun == r.Num && s.rulesActive(CodeRules3)
+	isStatusRun := j.StatusRun == r.Num && s.rulesActive(choosesStatusRun)
 	return j.LastOK == r.Num || j.LastFail == r.Num || isStatusRun
 }
 

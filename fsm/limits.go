@@ -50,7 +50,7 @@ func (s *state) updateHistoryLimits() {
 	}
 
 	// Clusters that haven't activated Rules4 don't limit the total number of runs.
-	if !s.rulesActive(CodeRules4) {
+	if !s.rulesActive(keepsMonthOfHistory) {
 		return
 	}
 	// A run takes far more space than a target. A history_targets value that was chosen for large runs must therefore
@@ -66,7 +66,7 @@ func (s *state) updateHistoryLimits() {
 // limit is the history_targets setting, capped at one million.
 func (s *state) maxInMemoryTargets() int {
 	// The cap keeps a long history from raising the limit. Clusters that haven't activated Rules4 have no cap.
-	if s.rulesActive(CodeRules4) {
+	if s.rulesActive(keepsMonthOfHistory) {
 		return min(s.limits.Targets, 1_000_000)
 	}
 	return s.limits.Targets
@@ -84,7 +84,7 @@ func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimi
 // checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.
 func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 	// Clusters that haven't activated Rules1 have no limit.
-	if !a.s.rulesActive(CodeRules1) {
+	if !a.s.rulesActive(limitsWindows) {
 		return nil
 	}
 	// Windows from the configuration files and windows that have ended don't count.
@@ -124,7 +124,7 @@ func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
 	// Clusters that haven't activated Rules1 have no limits.
-	if !s.rulesActive(CodeRules1) {
+	if !s.rulesActive(limitsActiveRuns) {
 		return nil
 	}
 

@@ -45,7 +45,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	}
 	j.SkipSeriesOpen = false // the next skipped start gets a new entry in the job's history of skips
 	// After a run for all machines, the jobs that j depends on must all succeed again. Retries don't count.
-	if s.rulesActive(CodeRules5) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
+	if s.rulesActive(keepsDependencySuccesses) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
 		j.SucceededDeps = nil
 	}
 	if len(j.Runs) > s.limits.Runs {

@@ -10,7 +10,7 @@ import (
 // r.Attempt.Dropped. Nothing is recorded if the job has no retries configured.
 func (a *applier) recordNoRetryReason(j *job, r *run) {
 	// Clusters that haven't activated Rules3 store no reason.
-	if !a.s.rulesActive(CodeRules3) {
+	if !a.s.rulesActive(recordsNoRetryReason) {
 		return
 	}
 	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
@@ -58,7 +58,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
 	}
 	anyMachineKilled := r.CumulativeCounts()[saltpeter.Killed] > 0 // in this attempt or an earlier one
-	if anyMachineKilled && a.s.rulesActive(CodeRules5) {
+	if anyMachineKilled && a.s.rulesActive(usesRevisedWording) {
 		return "killed machines are not retried"
 	}
 	return a.s.wordingForClusterVersion(noMachineToRetryText)

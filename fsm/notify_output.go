@@ -75,7 +75,7 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 // stored. Before Rules6, t must also have succeeded.
 func (s *state) hasOutputToSend(t *target) bool {
 	isCovered := t.State == saltpeter.OK
-	if s.rulesActive(CodeRules6) {
+	if s.rulesActive(sendsOutputOfFailures) {
 		isCovered = t.State.Final() && !t.hasFlag(flagAssumed)
 	}
 	return isCovered && t.StoredBytes+t.TruncatedBytes > 0
@@ -85,7 +85,7 @@ func (s *state) countInOutputEvent(e *saltpeter.Event, t *target) {
 	if t.State == saltpeter.OK {
 		e.OK++
 	}
-	if s.rulesActive(CodeRules6) {
+	if s.rulesActive(sendsOutputOfFailures) {
 		e.Counted++
 	}
 }
@@ -94,7 +94,7 @@ func (s *state) countInOutputEvent(e *saltpeter.Event, t *target) {
 // current definition. If the job was removed, they come from the definition that r started with.
 func (s *state) channelsNotifiedOfOutput(r *run) []string {
 	// Clusters that haven't activated Rules5 send no output.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(sendsOutputToChannels) {
 		return nil
 	}
 

@@ -51,7 +51,7 @@ func (s *state) findActiveBlocker(
 		return overlapBlocker{}
 	}
 	// In clusters that haven't activated Rules3, any active run blocks the job.
-	if !s.rulesActive(CodeRules3) {
+	if !s.rulesActive(checksOverlapByMachine) {
 		return overlapBlocker{runID: s.newestActiveRunID(j)}
 	}
 
@@ -67,7 +67,7 @@ func (s *state) findActiveBlocker(
 	// Unless it is a retry itself, a new run on all machines cancels retries that have yet to start (see
 	// preemptOlderRetries). Clusters that haven't activated Rules5 don't cancel them.
 	isRetry := ignoredRun != nil
-	cancelsWaitingRetries := onAllMachines && !isRetry && s.rulesActive(CodeRules5)
+	cancelsWaitingRetries := onAllMachines && !isRetry && s.rulesActive(prefersNewerRunsToRetries)
 	return s.findBlockerIfAllBusy(j, machines, cancelsWaitingRetries)
 }
 
@@ -196,7 +196,7 @@ func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRe
 	// A rerun on number_of_targets machines does the job's whole work. It conflicts on all machines, or else it could
 	// repeat the work that another run is doing elsewhere. Clusters that haven't activated Rules5 allow that.
 	isRerun := req.Parent != ""
-	if s.rulesActive(CodeRules5) && isRerun && meetsNumberOfTargets(def, len(req.Machines)) {
+	if s.rulesActive(blocksFullRerunsEverywhere) && isRerun && meetsNumberOfTargets(def, len(req.Machines)) {
 		return nil
 	}
 	return req.Machines
@@ -207,7 +207,7 @@ func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRe
 func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
 	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
 	// Clusters that haven't activated Rules5 name the blocking run only in the text.
-	if s.rulesActive(CodeRules5) {
+	if s.rulesActive(recordsBlockingRun) {
 		skip.BlockingRun = blocker.runID
 	}
 	if blocker.isLost {

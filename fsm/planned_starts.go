@@ -65,7 +65,7 @@ func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequ
 		Notify:        def.Notify,
 		KeyPrefix:     a.keyPrefix(),
 	}
-	if a.s.rulesActive(CodeRules6) {
+	if a.s.rulesActive(recordsPlanningToken) {
 		p.TokenHash = new(a.env.TokenHash)
 	}
 	a.s.planned.put(p)
@@ -93,7 +93,7 @@ func (a *applier) checkPlannedStart(req *saltpeter.StartRequest, group string) *
 	planned := &a.s.planned
 	used := plannedUsage{planned.byID.Len(), planned.machines} // before Rules6, all groups share the limits
 	scope := ""
-	if a.s.rulesActive(CodeRules6) {
+	if a.s.rulesActive(limitsPlansByGroup) {
 		used, _ = planned.byGroup.Get(group)
 		scope = " in group " + group
 	}

@@ -54,7 +54,7 @@ func (a *applier) cancelStartsPlannedByToken(token *saltpeter.Token) {
 // isPlannedByToken reports whether token planned p, and not a login or an earlier token with the same name.
 func (s *state) isPlannedByToken(p *plannedStart, token *saltpeter.Token) bool {
 	switch {
-	case !s.rulesActive(CodeRules6):
+	case !s.rulesActive(recordsPlanningToken):
 		return p.Actor == token.Name
 	case p.TokenHash != nil:
 		return *p.TokenHash == token.Hash

@@ -71,7 +71,7 @@ func (s *state) mayWaitInQueue(r *run) bool {
 	}
 	// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there. In
 	// clusters that haven't activated Rules5, retries wait too.
-	skipsBusyMachines := r.retryNumber() > 0 && s.rulesActive(CodeRules5)
+	skipsBusyMachines := r.retryNumber() > 0 && s.rulesActive(prefersNewerRunsToRetries)
 	return !skipsBusyMachines
 }
 
@@ -173,7 +173,7 @@ func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 // valid.
 func (s *state) describeParameterMismatch(j *job, r *run) string {
 	// Clusters that haven't activated Rules5 don't check the parameters again.
-	if !s.rulesActive(CodeRules5) || r.Digest == j.Digest {
+	if !s.rulesActive(rechecksParameters) || r.Digest == j.Digest {
 		return ""
 	}
 	problem := jobparams.Check(s.definitionByDigest(j.Digest).job, r.Parameters)

@@ -28,7 +28,7 @@ type rememberedCommand struct {
 // applyOnce applies cmd, unless it is a repeat. It then returns the first result as a cbor.RawMessage.
 func (a *applier) applyOnce(cmd Command) any {
 	id := a.env.CommandID
-	if id == 0 || !a.s.rulesActive(CodeRules6) {
+	if id == 0 || !a.s.rulesActive(appliesCommandsOnce) {
 		return cmd.apply(a)
 	}
 	if i := slices.IndexFunc(a.s.Commands, func(c rememberedCommand) bool { return c.ID == id }); i >= 0 {

@@ -21,7 +21,7 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 // replacesOnlyOnSharedMachines reports whether the given run replaces the job's earlier runs only on the machines that
 // it shares with them. Their commands on other machines keep running.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
-	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
+	return s.rulesActive(replacesByMachine) && s.replacesEarlierRuns(r)
 }
 
 // earlierOverlappingRuns returns the numbers of the job's earlier active runs that may share a machine with r.
@@ -136,7 +136,7 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 //
 // This is legacy behavior. It does nothing once the cluster has been upgraded to Rules5.
 func (a *applier) killReplacedRunsAtCreation(r *run) {
-	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
+	if a.s.rulesActive(replacesByMachine) || !a.s.replacesEarlierRuns(r) {
 		return
 	}
 	for _, num := range a.s.earlierOverlappingRuns(r) {

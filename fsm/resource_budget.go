@@ -96,7 +96,7 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 // only if the run uses both per-machine and fleet-wide resources.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	// Until the cluster activates Rules5, there is no such exception.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(restrictsReservations) {
 		return true
 	}
 	r, _ := s.runs.Get(runNum)

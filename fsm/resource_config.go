@@ -33,7 +33,7 @@ func (a *applier) wakeAllWaitingRuns() {
 // Call this method after applyResourceChange.
 func (a *applier) endRunsOfRemovedResources() {
 	// Clusters that haven't activated Rules5 let these runs continue.
-	if !a.s.rulesActive(CodeRules5) {
+	if !a.s.rulesActive(followsResourceChanges) {
 		return
 	}
 

@@ -111,7 +111,7 @@ func (s *state) updateFleetResourceQueues(r *run) {
 // number of resource slots. The lowest key goes first.
 func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	// In clusters that haven't activated Rules5, the oldest run always goes first.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(rotatesResourceQueues) {
 		return 0
 	}
 

@@ -70,7 +70,7 @@ func (s *state) resourcesOf(r *run) []string {
 
 	// Add the resources that the job has gained since r was created. This keeps r limited when a resource is renamed.
 	// Clusters that haven't activated Rules5 don't add them.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(followsResourceChanges) {
 		return uses
 	}
 	j, ok := s.jobs.Get(r.Job)

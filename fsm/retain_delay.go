@@ -52,7 +52,7 @@ func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 	// By default, a month of runs is kept, and the output limit grows with the disks. Clusters that haven't activated
 	// Rules4 have lower, fixed defaults.
 	byDisk := false
-	if s.rulesActive(CodeRules4) {
+	if s.rulesActive(keepsMonthOfHistory) {
 		settings = settings.WithMonthOfHistory()
 		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
 	}
@@ -71,7 +71,7 @@ func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s := a.s
 	// Clusters that haven't activated Rules5 apply all limits at once.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(delaysDeletion) {
 		s.updateHistoryLimits()
 		return
 	}
@@ -99,7 +99,7 @@ func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 func (a *applier) delayDeletionAfterRestore() {
 	s := a.s
 	// Clusters that haven't activated Rules5 have no delay.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(delaysDeletion) {
 		return
 	}
 

@@ -51,9 +51,9 @@ func (rt *retentionRound) enforceClusterWideLimits() (more bool) {
 	}
 
 	switch {
-	case rt.s.rulesActive(CodeRules5):
+	case rt.s.rulesActive(protectsNewestOutput):
 		return rt.enforceOutputLimit()
-	case rt.s.rulesActive(CodeRules4):
+	case rt.s.rulesActive(dropsOutputApartFromRuns):
 		// Clusters that haven't activated Rules5 only trim each job to its share of the output limit. They first
 		// spare the job's runs with priority, and then none.
 		keepPriorityRuns := rt.s.hasRetentionPriority

@@ -155,7 +155,7 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	maxRetries, retryLostMachines := def.Retry.Times, def.Retry.Lost
 	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, retryLostMachines)
 	allTakenOver := anyRetryable && !anyLeftToRetry
-	if allTakenOver && a.s.rulesActive(CodeRules5) {
+	if allTakenOver && a.s.rulesActive(prefersNewerRunsToRetries) {
 		return "a newer run is in progress on its machines"
 	}
 
@@ -188,7 +188,7 @@ func (s *state) otherRunsHandledAllFailures(r *run) bool {
 			return !r.hasUnresolvedFailure(s.failuresOf(r))
 		}
 		// Clusters that haven't activated Rules3 don't track failures, so they can't tell.
-		return s.rulesActive(CodeRules3) && !s.hasConfirmedFailure(r.Job, r.Num)
+		return s.rulesActive(tracksFailuresByMachine) && !s.hasConfirmedFailure(r.Job, r.Num)
 	case saltpeter.RunLaunchFailed:
 		// If r named no machines, the empty list means that the retry runs on all of them.
 		return len(r.Machines) > 0
@@ -201,7 +201,7 @@ func (s *state) otherRunsHandledAllFailures(r *run) bool {
 // catch-up run starts a job late on machines that were unreachable.
 func (s *state) catchUpBlocksRetry(failedRun *run) (found bool) {
 	// Clusters that haven't activated Rules5 have no catch-up runs.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(allowsCatchUp) {
 		return false
 	}
 

@@ -78,7 +78,7 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 
 	failures := s.failuresOf(r)
 	isCovered := func(machine string) bool {
-		return !needsRetry(failures, machine) || !s.rulesActive(CodeRules3) // older rules track no failures
+		return !needsRetry(failures, machine) || !s.rulesActive(tracksFailuresByMachine)
 	}
 	return slices.DeleteFunc(slices.Clone(r.Machines), isCovered)
 }
@@ -97,7 +97,7 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLe
 		}
 		// A retryable target is no failure if a user requested a machine that the job doesn't match. The rules version
 		// Rules5 introduced this exception, so it applies only once the cluster has activated that version.
-		countsAsFailure := t.isFailure() || !s.rulesActive(CodeRules5)
+		countsAsFailure := t.isFailure() || !s.rulesActive(ignoresUnmatchedInRetries)
 		if countsAsFailure {
 			anyRetryable = true
 		}
@@ -129,7 +129,7 @@ func (t *target) isRetryable(retryLost bool) bool {
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
 	// Clusters that haven't activated Rules5 allow that.
-	if s.rulesActive(CodeRules5) && (r.mayRetryOnOtherMachines() || s.isRetryForFailureOn(r, machine)) {
+	if s.rulesActive(failsSkippedRetries) && (r.mayRetryOnOtherMachines() || s.isRetryForFailureOn(r, machine)) {
 		return saltpeter.NotStarted
 	}
 	return skipState

@@ -21,7 +21,7 @@ import (
 // case if r does all of the job's work and is not itself a retry.
 func (s *state) supersedesRetries(r *run) bool {
 	// In clusters that haven't activated Rules3, every run does. A job then has at most one scheduled retry.
-	if !s.rulesActive(CodeRules3) {
+	if !s.rulesActive(keepsRetriesPerRun) {
 		return true
 	}
 	return s.isFullRunOfJob(r) && r.retryNumber() == 0
@@ -37,7 +37,7 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 		// If the newer run skipped busy machines, r may still have to retry those. Clusters that haven't activated
 		// Rules5 don't check this.
 		skippedBusyMachines := newer.Counts[saltpeter.Overlapping] > 0
-		if skippedBusyMachines && s.rulesActive(CodeRules5) {
+		if skippedBusyMachines && s.rulesActive(judgesFullRunsByTargets) {
 			continue
 		}
 		if s.supersedesRetries(newer) {
@@ -49,7 +49,7 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 
 // cancelSupersededRetries cancels the scheduled retries of j's older runs, if the newer run makes them unnecessary.
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
-	if !a.s.rulesActive(CodeRules3) {
+	if !a.s.rulesActive(keepsRetriesPerRun) {
 		a.cancelRetryOfLastRunLegacy(j, newer)
 		return
 	}
@@ -67,7 +67,7 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 // manual runs whose machines have not been selected yet.
 func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(judgesFullRunsByTargets) {
 		return false
 	}
 
@@ -88,7 +88,7 @@ func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 // has already started.
 func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 	// Clusters that haven't activated Rules5 let these targets start.
-	if !a.s.rulesActive(CodeRules5) {
+	if !a.s.rulesActive(prefersNewerRunsToRetries) {
 		return
 	}
 	if len(newer.Machines) > 0 || newer.retryNumber() > 0 {

@@ -126,7 +126,7 @@ func (c *Rules7) apply(a *applier) any {
 }
 
 // rulesActive reports whether the cluster has activated the given version of the state machine's rules, such as
-// CodeRules3.
+// CodeRules3. A check for one change in Rules1 to Rules6 passes that change's name from rules_early.go.
 func (s *state) rulesActive(rulesCode Code) bool {
 	// Any command with a higher code also activates the rules: a release that knows the command supports them too.
 	return s.HighestCode >= rulesCode

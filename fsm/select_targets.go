@@ -46,7 +46,7 @@ func (a *applier) selectTargets(r *run) {
 		targets = slices.DeleteFunc(targets, func(t target) bool {
 			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
 		})
-	case hasLimit && a.s.rulesActive(CodeRules5):
+	case hasLimit && a.s.rulesActive(countsOnlyShortfall):
 		// Too few are available. In clusters that haven't activated Rules5, every machine that is down counts.
 		targets = a.countShortfallAsFailures(r, targets, limit-r.Selected)
 	case len(r.Machines) > 0, len(targets) == 0:
@@ -64,7 +64,7 @@ func (a *applier) selectTargets(r *run) {
 
 	// A run that does all of the job's work makes pending retries unnecessary. For a run on named machines, that is
 	// known only now. Clusters that haven't activated Rules5 decide it when the run is created.
-	if len(r.Machines) > 0 && a.s.rulesActive(CodeRules5) {
+	if len(r.Machines) > 0 && a.s.rulesActive(judgesFullRunsByTargets) {
 		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
 	}
 
@@ -92,7 +92,7 @@ func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []tar
 	r.setTargets(targets)
 
 	// Clusters that haven't activated Rules2 don't record this count.
-	if a.s.rulesActive(CodeRules2) {
+	if a.s.rulesActive(recordsDownAtStart) {
 		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
 	}
 	// namedMachines counts a run's requested machines only while the run has no targets.
@@ -115,7 +115,7 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	// r is a retry that picks one machine for each that failed. Clusters that haven't activated Rules5 always pick that
 	// many.
 	failed := len(r.Attempt.Instead)
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(limitsRetryPicks) {
 		return failed
 	}
 	// More machines may have failed than the job needs, for example if number_of_targets was lowered since.
@@ -133,7 +133,7 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
 	var busy map[unique.Handle[string]]string
-	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)
+	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(checksOverlapByMachine)
 	if skipsBusyMachines && !def.AllowOverlap {
 		a.preemptOlderRetries(r, matched.Machines) // may free machines on which an older retry has not started yet
 		busy = a.s.machinesBusyWithOtherRuns(r)
@@ -249,7 +249,7 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 // isRetryOfEditedJob reports whether r is a retry whose job was edited after the previous attempt.
 func (s *state) isRetryOfEditedJob(r *run) bool {
 	// Clusters that haven't activated Rules5 treat such a retry like any other.
-	if !s.rulesActive(CodeRules5) || r.retryNumber() <= 0 {
+	if !s.rulesActive(detectsEditsBeforeRetry) || r.retryNumber() <= 0 {
 		return false
 	}
 	previous := s.runs.findByID(r.Parent)

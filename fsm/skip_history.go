@@ -39,7 +39,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	if skip.Reason == saltpeter.SkipOverlap {
 		// In clusters that haven't activated Rules3, Detail is just the ID of the blocking run.
 		blocker := skip.Detail
-		if a.s.rulesActive(CodeRules3) {
+		if a.s.rulesActive(describesOverlaps) {
 			blocker = skip.BlockingRunID()
 		}
 		a.emitEvent(saltpeter.Event{
@@ -82,11 +82,11 @@ func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 		return false
 	}
 	// Clusters that haven't activated Rules1 merge skips even if their details differ.
-	if !s.rulesActive(CodeRules1) || j.lastSkip.Detail == skip.Detail {
+	if !s.rulesActive(splitsSkipsByDetail) || j.lastSkip.Detail == skip.Detail {
 		return true
 	}
 	// Overlaps with the same run belong together, even if their details name different machines.
-	if s.rulesActive(CodeRules3) && skip.Reason == saltpeter.SkipOverlap {
+	if s.rulesActive(describesOverlaps) && skip.Reason == saltpeter.SkipOverlap {
 		return j.lastSkip.BlockingRunID() == skip.BlockingRunID()
 	}
 	return false
@@ -142,7 +142,7 @@ func (s *state) pruneSkips(j *job, nowSeconds int64) {
 // exceed this limit to keep entries from the last hour.
 func (s *state) maxSkipHistoryEntries() int {
 	// Clusters that haven't activated Rules4 keep only the minimum.
-	if !s.rulesActive(CodeRules4) {
+	if !s.rulesActive(keepsMonthOfHistory) {
 		return minSkipSeriesPerJob
 	}
 	jobCount := max(len(s.revision.Jobs), 1)

@@ -104,7 +104,7 @@ func (l *snapshotLoader) finishCurrentRun() error {
 
 	// A snapshot from before Rules4 has all runs in plain form. Move them to disk while loading, to save memory. Don't
 	// do that for a newer snapshot: finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
-	if !l.s.rulesActive(CodeRules4) {
+	if !l.s.rulesActive(packsRunsInSnapshots) {
 		l.s.packSomeFinishedRuns()
 	}
 	return nil

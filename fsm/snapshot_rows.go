@@ -53,7 +53,7 @@ type encodedRunsWriter struct {
 // writeRuns writes all runs to the snapshot, oldest first.
 func (w *snapshotWriter) writeRuns(s *state) {
 	// Clusters that haven't activated Rules4 may have members that can't read rows.
-	if !s.rulesActive(CodeRules4) {
+	if !s.rulesActive(packsRunsInSnapshots) {
 		s.runs.Scan(func(r *run) bool { return w.writeRunAndTargetPages(*r) })
 		return
 	}

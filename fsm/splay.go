@@ -18,7 +18,7 @@ import (
 // each machine does its own waiting.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	// Clusters that haven't activated Rules5 always launch at once.
-	return s.rulesActive(CodeRules5) && s.definitionOfRun(r).Splay > 0 && len(s.resourcesOf(r)) > 0
+	return s.rulesActive(splaysBeforeLaunch) && s.definitionOfRun(r).Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
 // sortBySplay moves the waiting targets to the front of the slice, and divides them into batches of batchSize. Within

@@ -41,7 +41,7 @@ func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	j, ok := s.jobs.Get(r.Job)
 	isConfigured := ok && j.Active
 	// Clusters that haven't activated Rules5 always use the run's own definition.
-	if isConfigured && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil { // r is queued behind another run
+	if isConfigured && s.rulesActive(usesCurrentStartWithin) && s.blockingRun(r) != nil { // r is queued
 		return s.definitionByDigest(j.Digest).job
 	}
 	return s.definitionOfRun(r)
@@ -79,7 +79,7 @@ func (s *state) describeMissedStartDeadline(r *run) string {
 	hasDueTime := r.dueSecond() != 0 // the run was scheduled, or planned in advance
 	createdTooLate := hasDueTime && r.ClaimedMillis >= s.startDeadline(r)
 	// Clusters that haven't activated Rules5 have no separate text for a run that was created after its deadline.
-	if createdTooLate && s.rulesActive(CodeRules5) {
+	if createdTooLate && s.rulesActive(usesRevisedWording) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
@@ -92,7 +92,7 @@ const launchGraceMillis = 5000
 // example because of an outage. It returns "" if there is still time.
 func (s *state) reasonTooLateToStart(r *run, nowMillis int64) string {
 	// Clusters that haven't activated Rules5 let a launched machine start at any time.
-	if !s.rulesActive(CodeRules5) {
+	if !s.rulesActive(refusesLateGrants) {
 		return ""
 	}
 

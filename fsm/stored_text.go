@@ -35,7 +35,7 @@ var (
 // until the whole cluster is upgraded, so that all nodes store the same text.
 func (s *state) wordingForClusterVersion(text oldAndNewWording) string {
 	// Clusters that haven't activated Rules5 may have members that know only the old wording.
-	if s.rulesActive(CodeRules5) {
+	if s.rulesActive(usesRevisedWording) {
 		return text.current
 	}
 	return text.old

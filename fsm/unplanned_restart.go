@@ -12,7 +12,7 @@ const rebootExitCode = 137
 
 // EndsRestarted reports whether the leader may use the EndTargets command to end a run on a machine that has rebooted.
 // This is allowed only once all nodes support it.
-func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
+func (v *View) EndsRestarted() bool { return v.s.rulesActive(endsCommandsAtReboot) }
 
 // Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
 // machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
@@ -41,7 +41,7 @@ func (s *state) updateAssumedResultIndex(r *run) {
 // canEndTargetAfterReboot reports whether a reboot of t's machine proves that t's command is no longer running.
 func (s *state) canEndTargetAfterReboot(t *target) bool {
 	// Clusters that haven't activated Rules3 ignore reboots.
-	if !s.rulesActive(CodeRules3) {
+	if !s.rulesActive(endsCommandsAtReboot) {
 		return false
 	}
 

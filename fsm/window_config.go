@@ -46,7 +46,7 @@ func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []
 	add := func(scope saltpeter.Scope, names ...string) {
 		for _, name := range names {
 			// Clusters that haven't activated Rules1 don't support wildcards.
-			pattern := s.rulesActive(CodeRules1) && saltpeter.IsPattern(name)
+			pattern := s.rulesActive(allowsWindowPatterns) && saltpeter.IsPattern(name)
 			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
 		}
 	}
