@@ -37,6 +37,44 @@ func TestPromisesNameExistingTests(t *testing.T) {
 	}
 }
 
+// The table of families in fsm/DESIGN.md must match each source file once, and have no pattern that matches nothing.
+func TestFSMDesignListsEveryFile(t *testing.T) {
+	const dir = "../../../fsm/"
+	doc, err := os.ReadFile(dir + "DESIGN.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(doc), "## Families of files")
+	section, _, _ = strings.Cut(section, "\n## ")
+	sourceFiles := func(pattern string) []string {
+		files, err := filepath.Glob(dir + pattern + ".go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(file, "_test.go") })
+		if len(files) == 0 {
+			t.Errorf("no source file matches %s", pattern)
+		}
+		return files
+	}
+
+	patternsByFile := map[string][]string{}
+	for _, firstCell := range regexp.MustCompile("(?m)^\\| (`.*?) \\|").FindAllStringSubmatch(section, -1) {
+		for pattern := range strings.SplitSeq(strings.ReplaceAll(firstCell[1], "`", ""), ", ") {
+			for _, file := range sourceFiles(pattern) {
+				patternsByFile[file] = append(patternsByFile[file], pattern)
+			}
+		}
+	}
+
+	for _, file := range sourceFiles("*") {
+		if patterns := patternsByFile[file]; len(patterns) != 1 {
+			t.Errorf("%s matches %q, want one pattern; give it its family's prefix, or add it to a row",
+				filepath.Base(file), patterns)
+		}
+	}
+}
+
 // Every link between documents must point to an existing file and section. A link to a Go file must name a declaration
 // in that file. For example, [`Type.method`](pkg/file.go) requires that method in file.go.
 func TestDocumentLinks(t *testing.T) {
