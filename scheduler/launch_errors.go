@@ -16,7 +16,7 @@ import (
 // The selectTargets callback returns the targets to check. The callback runs while l.silence is locked.
 func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
-	source, ok := l.launcherFor(settings).(LaunchErrorSource)
+	source, ok := abilityOf[LaunchErrorSource](l.launcherFor(settings))
 	if !ok {
 		return
 	}

@@ -79,7 +79,7 @@ func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cached
 
 func (p *targetPrefetcher) keyOf(settings *saltpeter.Settings, job *saltpeter.Job) prefetchKey {
 	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
-	if reader, ok := p.leader.launcherFor(settings).(optional.MemberReader); ok {
+	if reader, ok := abilityOf[optional.MemberReader](p.leader.launcherFor(settings)); ok {
 		key.members = reader.Members(job).Key()
 	}
 	return key

@@ -44,7 +44,8 @@ type matchQuestion struct {
 
 // expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
 func (p *targetPrefetcher) expandedTargets(job *saltpeter.Job) string {
-	if expander, ok := p.leader.launcherFor(p.leader.state.View().Settings()).(optional.TargetExpander); ok {
+	launcher := p.leader.launcherFor(p.leader.state.View().Settings())
+	if expander, ok := abilityOf[optional.TargetExpander](launcher); ok {
 		return expander.ExpandedTargets(job)
 	}
 	return ""
@@ -154,7 +155,7 @@ func (p *targetPrefetcher) askMachinesLocked(
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	if streamer, ok := prestarter.(optional.StreamingJudge); ok {
+	if streamer, ok := abilityOf[optional.StreamingJudge](prestarter); ok {
 		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
 	}
 	confirmed, err := prestarter.Judge(ctx, job, machines)

@@ -26,7 +26,7 @@ type pingResponseTracker struct {
 
 // ping pings the machines, and returns when all have responded or ctx is done.
 func (t *pingResponseTracker) ping(ctx context.Context, launcher Launcher, machines []string) error {
-	if streaming, ok := launcher.(StreamingPinger); ok {
+	if streaming, ok := abilityOf[StreamingPinger](launcher); ok {
 		return streaming.PingEach(ctx, machines, t.recordResponse)
 	}
 	answered, err := launcher.Ping(ctx, machines)

@@ -159,7 +159,7 @@ func needsThrottling(launcher Launcher) bool {
 	if launcher == nil {
 		return false
 	}
-	if batcher, ok := launcher.(BatchLauncher); ok && batcher.Gathers() {
+	if batcher, ok := abilityOf[BatchLauncher](launcher); ok && batcher.Gathers() {
 		return false // the launcher combines simultaneous launches
 	}
 	// A launcher that guarantees delivery starts the wrappers itself, within milliseconds.

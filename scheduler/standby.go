@@ -60,7 +60,7 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	if !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
 	}
-	prestarter, ok := l.launcherFor(settings).(Prestarter)
+	prestarter, ok := abilityOf[Prestarter](l.launcherFor(settings))
 	if !ok {
 		return nil, ""
 	}

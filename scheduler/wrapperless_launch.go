@@ -76,7 +76,7 @@ const maxLocationAge = 10 * time.Second
 // committed, because a leader that died in between would leave the machines lost.
 func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	view := r.leader.state.View()
-	locator, ok := r.leader.launcherFor(view.Settings()).(optional.MachineLocator)
+	locator, ok := abilityOf[optional.MachineLocator](r.leader.launcherFor(view.Settings()))
 	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
 		return
 	}
@@ -199,7 +199,7 @@ func (l *leaderTermState) wrapperlessLauncherFor(job *saltpeter.Job) DirectLaunc
 	if job.UseWrapper {
 		return nil
 	}
-	launcher, _ := l.launcherFor(l.state.View().Settings()).(DirectLauncher)
+	launcher, _ := abilityOf[DirectLauncher](l.launcherFor(l.state.View().Settings()))
 	return launcher
 }
 

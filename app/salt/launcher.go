@@ -83,7 +83,7 @@ func LocalStateDir(n *config.Node) string {
 // the unsupported setting "start: direct".
 type saltLauncher struct{ *saltclient.Masters }
 
-// The scheduler finds these optional interfaces by type assertion.
+// The scheduler uses these optional interfaces if a launcher has them.
 var (
 	_ optional.TargetExpander     = saltLauncher{}
 	_ optional.MachineLocator     = saltLauncher{}

@@ -35,7 +35,7 @@ func Install(opts *app.Options) error {
 	}
 	opts.Seams.FSM = func(m *fsm.Store) raft.FSM { return crashFSM{m, inj} }
 	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
-	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return inj.wrapLauncher(l) }
+	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return crashLauncher{l, inj} }
 	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers {
 		return crashStandbyWrappers{w, inj}
 	}
@@ -179,32 +179,14 @@ func claimID(req *saltpeter.GrantRequest) string {
 	return fmt.Sprintf("%d/%d/%x", req.Ref.Run, req.Ref.Target, req.Nonce[:4])
 }
 
+// crashLauncher adds crash points to a launcher.
 type crashLauncher struct {
 	scheduler.Launcher
 	injector *injector
 }
 
-// wrapLauncher adds crash points to the launcher l, and preserves its optional interfaces. Prestarter is always
-// preserved, but BatchLauncher only together with Prestarter.
-func (inj *injector) wrapLauncher(l scheduler.Launcher) scheduler.Launcher {
-	wrapped := crashLauncher{l, inj}
-	prestarter, canPrestart := l.(scheduler.Prestarter)
-	batcher, canBatch := l.(scheduler.BatchLauncher)
-	switch {
-	case canPrestart && canBatch:
-		return struct {
-			crashLauncher
-			scheduler.Prestarter
-			scheduler.BatchLauncher
-		}{wrapped, prestarter, batcher}
-	case canPrestart:
-		return struct {
-			crashLauncher
-			scheduler.Prestarter
-		}{wrapped, prestarter}
-	}
-	return wrapped
-}
+// Unwrap lets the scheduler find all abilities of the real launcher.
+func (l crashLauncher) Unwrap() scheduler.Launcher { return l.Launcher }
 
 // crashStandbyWrappers adds crash points before and after a launch is dispatched to standby wrappers.
 type crashStandbyWrappers struct {
