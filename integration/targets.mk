@@ -4,7 +4,7 @@
 # Without -count=1, go test would reuse a result although the programs that the test builds have changed.
 RUN_RIG = go test -tags system -count=1 -v
 
-.PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
+.PHONY: race fuzz sim sim-week sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
 .PHONY: test-upgrade untidy test-production production-up production-down test-kernel
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt bench-sites
@@ -31,6 +31,9 @@ sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints
 	set -o pipefail; \
 	SIM_SEEDS=$(or $(SEEDS),2000) SIM_FROM=$(or $(FROM),1) $(if $(SEED),SIM_SEED=$(SEED) SIM_LOG=1) \
 	  $(RUN_RIG) -timeout 4h -run '$(or $(value RUN),TestSim)' ./integration/sim | grep -vE '^=== |^ +--- PASS'
+
+sim-week: #: simulate three nodes for HOURS (168, the most), with a fault in each hour; SEED (1)
+	SIM_HOURS=$(or $(HOURS),168) SIM_SEED=$(or $(SEED),1) $(RUN_RIG) -timeout 3h -run TestWeek ./integration/sim
 
 sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly; SEED=n checks one
 	SIM_TWICE=$(if $(SEED),1,$(or $(SEEDS),10)) SIM_FROM=$(or $(SEED),$(FROM),1) \

@@ -45,9 +45,8 @@ func newBurstPlan(seed uint64) *plan {
 		p.machines = append(p.machines, fmt.Sprint("m", i+1))
 	}
 	for i := range burstJobs {
-		targets := []string{"targets: " + []string{"m*", grainTarget}[i%2]}
 		p.jobs = append(p.jobs, testJob{
-			name: fmt.Sprint("job", i), seconds: fmt.Sprint(burstSecond), extraYAML: targets,
+			name: fmt.Sprint("job", i), seconds: fmt.Sprint(burstSecond), roleTargets: []string{"m*", roleTargets[0]}[i%2],
 		})
 	}
 	return p

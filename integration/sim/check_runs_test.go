@@ -151,6 +151,9 @@ func (w *world) checkResults() {
 			w.history.failf("G4", "%s on %s is %s, code %d, assumed %v: %s",
 				target.run, target.machine, recorded.State, recorded.Code, recorded.Presumed, reason)
 		}
+		if !w.plan.usesWrapper(target.job) { // see checkCommandsWithoutWrapper
+			continue
+		}
 		switch {
 		case endedByReboot(recorded):
 			stillRunning := exec != nil && exec.endedAt.IsZero()
@@ -223,6 +226,9 @@ func (w *world) checkOutput(n *node) {
 	}
 	for _, target := range w.commits.targetHistories() {
 		exec := executions[targetKey{target.run, target.machine}]
+		if !w.plan.usesWrapper(target.job) { // see checkCommandsWithoutWrapper
+			continue
+		}
 		var frames []outlog.Frame
 		key := outlog.Key{Run: target.ref.Run, Target: target.ref.Target}
 		err := store.Frames(key, 0, func(frame outlog.Frame) bool {

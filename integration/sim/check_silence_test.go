@@ -13,17 +13,19 @@ const (
 	// defaultSilenceToPing and defaultPingTimeout are the defaults of the settings silence_to_ping and ping_timeout.
 	defaultSilenceToPing = 5 * time.Second
 	defaultPingTimeout   = 15 * time.Second
-	// maxCommitDelay is the longest time between an update reaching the leader and its commit. It allows for the leader
-	// being paused in between.
-	maxCommitDelay = 10 * time.Second
 )
 
 // checkSilence checks that a result that is based on a machine's silence is recorded only after a long enough silence.
-// The silence counts both from the start of the term that recorded the result, and from the target's last update in the
-// log. The unstarted targets of a deleted job are exempt, because they end immediately.
+// The silence counts both from the start of the term that recorded the result, and from when the machine sent its last
+// update that is in the log. A paused gateway may have held that update for long.
 func (w *world) checkSilence(log []*committedEntry) {
 	termStart := map[uint64]time.Time{} // time of each term's first entry, the barrier
 	lastUpdate := map[saltpeter.TargetRef]time.Time{}
+	noteUpdate := func(ref saltpeter.TargetRef, seq uint64) {
+		if sentAt := w.commits.firstSentAt(sentUpdate{ref, seq}); sentAt.After(lastUpdate[ref]) {
+			lastUpdate[ref] = sentAt
+		}
+	}
 	var activeJobs, pendingJobs map[string]bool
 	for _, entry := range log {
 		if termStart[entry.term].IsZero() {
@@ -45,10 +47,12 @@ func (w *world) checkSilence(log []*committedEntry) {
 					activeJobs = pendingJobs
 				}
 			case *fsm.StartTarget:
-				lastUpdate[c.Ask.Ref] = entry.appliedAt
+				noteUpdate(c.Ask.Ref, 0)
 			case *fsm.Report:
 				for _, r := range c.Reports {
-					lastUpdate[r.Ref] = entry.appliedAt
+					for _, update := range r.Updates {
+						noteUpdate(r.Ref, update.Seq)
+					}
 				}
 			case *fsm.EndTargets:
 				for _, end := range c.Ends {
@@ -56,6 +60,8 @@ func (w *world) checkSilence(log []*committedEntry) {
 					target, _ := w.commits.targetHistory(ref)
 					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
 					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
+					// docs/salt.md: "The minion checks the targets again at each start". Its answer is no silence.
+					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors")
 					// A lost target has already been silent for long enough. It ends now because its machine
 					// reconnected after a reboot.
 					rebooted := end.From == saltpeter.Lost && end.State != end.From
@@ -63,7 +69,11 @@ func (w *world) checkSilence(log []*committedEntry) {
 					rebooted = rebooted || end.Step != saltpeter.StepCommand
 					// The check also applies to a lost target that reconnected and then went silent again. It is
 					// skipped if this entry did not set the state, because then the target's own update arrived first.
-					if !jobDeleted && !tooLate && !rebooted && w.commits.stateSetAt(ref, entry.index) == end.State {
+					// Without a wrapper, docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s."
+					wasStopped := end.State == saltpeter.Killed || end.State == saltpeter.TimedOut
+					isExempt := jobDeleted || tooLate || wasRefused || rebooted ||
+						(wasStopped && !w.plan.usesWrapper(target.job))
+					if !isExempt && w.commits.stateSetAt(ref, entry.index) == end.State {
 						w.checkSilenceDuration(entry, ref, end.State, termStart[entry.term], lastUpdate)
 					}
 				}
@@ -89,7 +99,7 @@ func (w *world) checkSilenceDuration(
 		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began",
 			ref.Run, ref.Target, newState, entry.index, elapsed)
 	}
-	if last := lastUpdate[ref]; !last.IsZero() && entry.appliedAt.Sub(last) < minSilence-maxCommitDelay {
+	if last := lastUpdate[ref]; !last.IsZero() && entry.appliedAt.Sub(last) < minSilence {
 		w.history.failf("G4", "run %d.%d became %s at %d, %s after its last update",
 			ref.Run, ref.Target, newState, entry.index, entry.appliedAt.Sub(last))
 	}

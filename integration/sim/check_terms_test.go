@@ -28,6 +28,12 @@ func (p *proposalLog) add(nodeName string, startedAt time.Time, res cluster.Prop
 	p.list = append(p.list, proposal{nodeName, startedAt, res.Index})
 }
 
+// commandsThatStart lists the leader's decisions that lead to the start of a command.
+var commandsThatStart = []fsm.Code{
+	fsm.CodeClaimRuns, fsm.CodeSetTargets, fsm.CodeLaunchBatch, fsm.CodeExecuteBatch, fsm.CodeRetryRuns,
+	fsm.CodeCatchUp, fsm.CodeStartPlanned,
+}
+
 // checkTerms checks that the commands of a deposed leader are rejected (G7):
 //
 //   - A command that a leader planned is applied in that leader's term or not at all.
@@ -48,7 +54,9 @@ func (w *world) checkTerms(log []*committedEntry) {
 		}
 		termByIndex[entry.index] = entry.term
 		for i, env := range entry.envelopes {
-			if _, rejected := entry.results[i].(*fsm.Refusal); env.Term != 0 && env.Term != entry.term && !rejected {
+			_, rejected := entry.results[i].(*fsm.Refusal)
+			needsTerm := env.Term != 0 || slices.Contains(commandsThatStart, entry.cmds[i].Code())
+			if needsTerm && env.Term != entry.term && !rejected {
 				w.history.failf("G7", "%T of term %d was applied in term %d at %d: %+v",
 					entry.cmds[i], env.Term, entry.term, entry.index, entry.results[i])
 			}
@@ -150,6 +158,13 @@ func (f *faultPeriods) addAroundNow(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.list = append(f.list, &period{time.Now().Add(-d), time.Now().Add(d)})
+}
+
+// isOpen reports whether a fault period has begun and not ended.
+func (f *faultPeriods) isOpen() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.list, func(s *period) bool { return s.to.IsZero() })
 }
 
 // overlaps reports whether any fault period overlaps the time between from and to.

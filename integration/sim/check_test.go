@@ -31,6 +31,8 @@ func (w *world) checkAll() {
 	for _, n := range w.nodes {
 		w.checkOutput(n)
 	}
+	w.checkCommandsWithoutWrapper(w.nodes[0])
+	w.checkTargets(view)
 	w.checkSignals(log, view)
 	w.checkSilence(log)
 	w.checkTerms(log)

@@ -65,17 +65,20 @@ func (h *targetHistory) stateAt(t time.Time) (c stateChange, ok bool) {
 type commitLog struct {
 	w *world
 
-	mu          sync.Mutex // guards the fields below
-	byIndex     map[uint64]*committedEntry
-	targets     map[saltpeter.TargetRef]*targetHistory
-	acked       map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
-	startedRuns map[uint64]bool                // runs that earlier entries started
+	mu            sync.Mutex // guards the fields below
+	byIndex       map[uint64]*committedEntry
+	targets       map[saltpeter.TargetRef]*targetHistory
+	acked         map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
+	startedRuns   map[uint64]bool                // runs that earlier entries started
+	firstSent     map[sentUpdate]time.Time
+	forgottenUpTo uint64 // see forgetRecords
 }
 
 func newCommitLog(w *world) *commitLog {
 	return &commitLog{
 		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[saltpeter.TargetRef]*targetHistory{},
 		acked: map[saltpeter.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
+		firstSent: map[sentUpdate]time.Time{},
 	}
 }
 
@@ -92,6 +95,9 @@ func (c *commitLog) recordApply(proc *nodeProcess, log *raft.Log, response any) 
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if log.Index <= c.forgottenUpTo {
+		return
+	}
 	first := c.byIndex[log.Index]
 	if first == nil {
 		c.recordNewEntry(proc, log, results)
@@ -307,6 +313,8 @@ func (e *committedEntry) affectedRuns() []uint64 {
 			add(c.Run)
 		case *fsm.LaunchBatch:
 			add(c.Run)
+		case *fsm.ExecuteBatch:
+			add(c.Run)
 		case *fsm.StartTarget:
 			add(c.Ask.Ref.Run)
 		case *fsm.RefuseLock:
@@ -376,7 +384,7 @@ var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
 	saltpeter.Waiting: {saltpeter.Launched, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
 		saltpeter.InMaintenance},
 	saltpeter.Launched: {saltpeter.Granted, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
-		saltpeter.InMaintenance},
+		saltpeter.InMaintenance, saltpeter.Unmatched},
 	saltpeter.Granted: {saltpeter.Started, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Killed,
 		saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, // one entry may report both the start and the result
 	saltpeter.Started: {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost},
@@ -384,7 +392,12 @@ var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
 }
 
 func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *saltpeter.Target) {
-	if !slices.Contains(allowedTransitions[target.latest.State], next.State) {
+	allowed := allowedTransitions[target.latest.State]
+	if !c.w.plan.usesWrapper(target.job) && target.latest.Presumed == next.Presumed && !target.latest.State.Final() {
+		// ARCHITECTURE.md: without a wrapper, the "launch's entry counts as the grant". The minion's check comes later.
+		allowed = slices.Concat(allowed, []saltpeter.TargetState{saltpeter.Granted, saltpeter.Unmatched})
+	}
+	if !slices.Contains(allowed, next.State) {
 		c.w.history.failf("G4", "%s on %s: %s became %s at %d",
 			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
@@ -392,6 +405,27 @@ func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistor
 		c.w.history.failf("G4", "%s on %s: lost became %s without being marked, at %d",
 			target.run, target.machine, next.State, commit.index)
 	}
+}
+
+// sentUpdate identifies an update of a wrapper. The number 0 stands for its request to start.
+type sentUpdate struct {
+	ref saltpeter.TargetRef
+	seq uint64
+}
+
+// recordSent notes when a wrapper first sent an update.
+func (c *commitLog) recordSent(update sentUpdate) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.firstSent[update].IsZero() {
+		c.firstSent[update] = time.Now()
+	}
+}
+
+func (c *commitLog) firstSentAt(update sentUpdate) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.firstSent[update]
 }
 
 // checkAck checks that an ack that a wrapper has just received covers only committed updates.

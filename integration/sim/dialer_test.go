@@ -103,6 +103,9 @@ func (l *link) Send(ctx context.Context, msg *wire.Message) error {
 	if msg.RunNum != 0 {
 		l.setTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	}
+	if msg.Type == wire.TypeStart || msg.Type == wire.TypeResult {
+		l.recordSent(msg.Run, msg.Seq)
+	}
 	data, err := wire.Encode(msg)
 	if err != nil {
 		return err
@@ -116,6 +119,7 @@ func (l *link) SendFrame(ctx context.Context, f *wire.Frame) error {
 	if l.wrapper.isKilled() {
 		return errProcessDead
 	}
+	l.recordSent(f.Run, f.Seq)
 	return l.conn.Write(ctx, websocket.MessageBinary, wire.AppendFrame(nil, f))
 }
 
@@ -137,6 +141,13 @@ func (l *link) Recv(ctx context.Context) (*wire.Message, error) {
 		l.wrapper.machine.gate.wait()
 	}
 	return msg, err
+}
+
+func (l *link) recordSent(run int, seq uint64) {
+	l.mu.Lock()
+	ref := l.targets[run]
+	l.mu.Unlock()
+	l.wrapper.machine.w.commits.recordSent(sentUpdate{ref, seq})
 }
 
 func (l *link) setTarget(run int, ref saltpeter.TargetRef) {

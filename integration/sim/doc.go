@@ -1,6 +1,7 @@
 // Package sim is a seeded simulation of a whole cluster. It runs one or three real nodes from package app, and real
-// sessions from package wrapper on simulated machines. The network and the disks are in memory. Everything runs in a
-// testing/synctest bubble, so simulated minutes take milliseconds.
+// sessions from package wrapper on simulated machines. The nodes use the real Salt client, with two fake masters from
+// package salttest. The network and the disks are in memory. Everything runs in a testing/synctest bubble, so simulated
+// minutes take milliseconds.
 //
 // The seed determines a plan, which lists the jobs, the faults and the operator actions. The faults are those that the
 // guarantees in docs/promises.md (G1 to G8) cover:
@@ -9,7 +10,7 @@
 //   - clocks that are skewed or jump
 //   - configuration files that are outdated or invalid on one node
 //   - broken connections
-//   - a launcher that publishes twice, late, or with an error
+//   - Salt masters that publish twice, late, or with an error
 //   - wrappers that are killed or paused, and machines that reboot or are off at a scheduled time
 //
 // A world runs one plan. It owns the nodes, the machines and their goroutines, and waits for them when it shuts down.
@@ -23,7 +24,13 @@
 // TestSimRollingReboot adds a job with the key "reboot". Its commands take simulated machines down, some of which stay
 // up, stay down or fail their check.
 //
-// These environment variables control all three tests:
+// TestSimSalt adds dead and hanging masters, failover minions, lost caches, broken pillars, changed roles, edited
+// targets and jobs without a wrapper. It also checks which machines each run has.
+//
+// TestWeek runs for SIM_HOURS, with one fault in each hour. It checks that every start happens once, and that
+// goroutines and memory level off.
+//
+// These environment variables select the seeds:
 //
 //   - SIM_SEEDS is the number of seeds to run.
 //   - SIM_FROM is the first seed.

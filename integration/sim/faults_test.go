@@ -59,7 +59,9 @@ func (w *world) injectEvent(ev event) {
 	case "config-lag":
 		w.files.writeOldVersion(ev, n)
 	default:
-		w.injectMachineOrOperatorEvent(ev, m)
+		if !w.salt.injectEvent(ev, m) {
+			w.injectMachineOrOperatorEvent(ev, m)
+		}
 	}
 }
 

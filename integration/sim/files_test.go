@@ -38,10 +38,8 @@ func newConfigFiles(w *world) *configFiles {
 
 func (f *configFiles) render() string {
 	var b strings.Builder
-	b.WriteString("saltpeter_config:\n  launcher: local\n  auth: none\n  default_wrapper_loglevel: 'off'\n")
-	names := make([]string, 0, len(f.w.plan.machines))
-	names = append(names, f.w.plan.machines...)
-	fmt.Fprintf(&b, "  local_minions: [%s]\n  logdir: %s\n", strings.Join(names, ", "), filepath.Join(f.w.dir, "logs"))
+	b.WriteString("saltpeter_config:\n  auth: none\n  default_wrapper_loglevel: 'off'\n")
+	fmt.Fprintf(&b, "  logdir: %s\n", filepath.Join(f.w.dir, "logs"))
 	for _, line := range f.w.plan.settings {
 		b.WriteString("  " + line + "\n")
 	}
@@ -148,6 +146,18 @@ func (f *configFiles) endSchedule(name string) {
 	defer f.mu.Unlock()
 	f.w.history.recordFault("config", "%s is never due", name)
 	f.jobs[slices.IndexFunc(f.jobs, func(j testJob) bool { return j.name == name })].seconds = ""
+	for _, n := range f.w.nodes {
+		f.writeCurrent(n)
+	}
+}
+
+// editTargets makes a job target its role in another way, on all nodes.
+func (f *configFiles) editTargets(ev event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	j := &f.jobs[ev.choice1%uint64(len(f.jobs))]
+	j.roleTargets = roleTargets[ev.choice2%uint64(len(roleTargets))]
+	f.w.history.recordFault(ev.kind, "%s targets %s", j.name, j.roleTargets)
 	for _, n := range f.w.nodes {
 		f.writeCurrent(n)
 	}

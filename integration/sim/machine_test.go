@@ -1,17 +1,20 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/saltclient/salttest"
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
@@ -29,7 +32,6 @@ type machine struct {
 	bootedAt   time.Time
 	bootTimes  []time.Time // of all boots
 	pidCounter int
-	seenJobIDs map[saltpeter.LaunchID]bool // Salt jobs that the minion has received since the boot
 	journal    map[saltpeter.TargetRef]journalRecord
 	locks      map[string]*lockHolder
 	wrappers   []*wrapperProcess
@@ -55,6 +57,7 @@ func newMachine(w *world, name string) *machine {
 
 // boot starts the machine with no processes, no locks and an empty journal.
 func (m *machine) boot() {
+	m.w.salt.setPower(m.name, true)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.boots++
@@ -64,7 +67,6 @@ func (m *machine) boot() {
 	m.locks = map[string]*lockHolder{}
 	m.procs = map[*commandProcess]bool{}
 	m.wrappers = nil
-	m.seenJobIDs = map[saltpeter.LaunchID]bool{}
 }
 
 // bootTime returns the machine's CLOCK_BOOTTIME. It blocks while the machine is paused.
@@ -98,6 +100,7 @@ func (m *machine) powerOff() (wasUp bool) {
 	m.down = true
 	wrappers, procs := m.wrappers, maps.Clone(m.procs)
 	m.mu.Unlock()
+	m.w.salt.setPower(m.name, false)
 	m.w.net.Crash(m.name)
 	m.gate.open()
 	m.w.net.Resume(m.name)
@@ -147,21 +150,21 @@ func (p *wrapperProcess) kill() {
 	p.cancel()
 }
 
-// standbyInstallPath is the install path by which the launcher identifies its standby wrappers.
-const standbyInstallPath = "sim"
-
-// startWrapper starts a wrapper for a launch, as Salt would.
-func (m *machine) startWrapper(id saltpeter.LaunchID, window time.Duration) {
-	m.startSession(&wrapper.Options{
-		Launch: id.String(), Window: window, Token: m.w.keyring.StartToken(1, clusterID, id.String()),
-	}, nil)
-}
-
-// startStandbyWrapper starts a standby wrapper and returns its process, or nil if it could not be started. If ready is
-// not nil, it is closed once the wrapper is waiting for launches.
-func (m *machine) startStandbyWrapper(spread time.Duration, ready chan struct{}) *wrapperProcess {
-	return m.startSession(&wrapper.Options{Waits: true, Place: standbyInstallPath, Spread: spread, Window: time.Minute},
-		&fakeHandover{m: m, ready: ready})
+// startWrapper starts a wrapper and returns its process, or nil if it could not be started. If ready is not nil, it is
+// closed once a standby wrapper is waiting for launches.
+func (m *machine) startWrapper(start salttest.WrapperStart, ready chan struct{}) *wrapperProcess {
+	opts := &wrapper.Options{
+		Launch: start.Launch, Token: start.Token, URLs: start.URLs, Window: cmp.Or(start.Window, time.Minute),
+		Waits: start.Launch == "", Place: start.Place, Spread: start.Spread,
+	}
+	if only := m.w.onlyLaunchNode.Load(); only != nil {
+		opts.URLs = []string{"wss://" + only.addr("8889")}
+	}
+	if !opts.Waits {
+		return m.startSession(opts, nil)
+	}
+	start.Spread = 0
+	return m.startSession(opts, &fakeHandover{m: m, successor: start, ready: ready})
 }
 
 // stopStandbyWrappers asks the machine's standby wrappers to exit. Otherwise they would keep running for minutes.
@@ -179,9 +182,10 @@ func (m *machine) stopStandbyWrappers() {
 
 // fakeHandover implements wrapper.Handover, which lets a standby wrapper start its own replacement.
 type fakeHandover struct {
-	m     *machine
-	ready chan struct{}
-	once  sync.Once
+	m         *machine
+	successor salttest.WrapperStart
+	ready     chan struct{}
+	once      sync.Once
 }
 
 // Replaced implements wrapper.Handover. It reports a new binary at random, in one of 50 calls.
@@ -199,7 +203,7 @@ func (h *fakeHandover) Ready() {
 // Start implements wrapper.Handover.
 func (h *fakeHandover) Start(ctx context.Context) error {
 	ready := make(chan struct{})
-	p := h.m.startStandbyWrapper(0, ready)
+	p := h.m.startWrapper(h.successor, ready)
 	if p == nil {
 		return errProcessDead
 	}
@@ -236,8 +240,9 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	opts.Machine = m.name
 	opts.Cluster = clusterID
 	opts.Pin = w.keyring.GatewayCAPin()
-	for _, n := range w.launchNodes {
-		opts.URLs = append(opts.URLs, "wss://"+n.addr("8889")+"/v1/wrapper")
+	opts.URLs = slices.Clone(opts.URLs)
+	for i := range opts.URLs {
+		opts.URLs[i] += "/v1/wrapper"
 	}
 	session := wrapper.NewSession(opts, wrapper.Dependencies{
 		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
@@ -261,15 +266,6 @@ func (m *machine) hostInfo(boot int) wrapper.HostInfo {
 		return wrapper.HostInfo{BootID: "shared", InitStart: strconv.Itoa(boot), Host: m.name, Build: "sim"}
 	}
 	return wrapper.HostInfo{BootID: fmt.Sprintf("%s-boot-%d", m.name, boot), InitStart: "1", Host: m.name, Build: "sim"}
-}
-
-// rememberJobID records that the minion has received a Salt job, and reports whether the job is new to it.
-func (m *machine) rememberJobID(id saltpeter.LaunchID) (isNew bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	isNew = !m.seenJobIDs[id]
-	m.seenJobIDs[id] = true
-	return isNew
 }
 
 // runningWrappers returns the wrappers that have neither exited nor been killed.

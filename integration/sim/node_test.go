@@ -19,7 +19,6 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/wire"
-	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
@@ -38,6 +37,7 @@ var (
 
 // node is a simulated node. Its disk, files and clock persist across restarts of its process.
 type node struct {
+	master      *saltMaster // on the node's host, or nil
 	w           *world
 	name        string // also its host name and node ID
 	configDir   string
@@ -242,8 +242,13 @@ func (n *node) options(proc *nodeProcess) app.Options {
 			Cluster:  func(c *cluster.Config) { n.configureCluster(proc, c) },
 			Gateway:  func(c *wsgateway.Config) { n.configureGateway(c) },
 			Proposer: func(p app.Proposer) app.Proposer { return n.wrapProposer(proc, p) },
-			Launcher: func(scheduler.Launcher) scheduler.Launcher { return nodeLauncher{w.salt, n} },
 		},
+	}
+	if w.plan.usesRealDisk {
+		opts.Seams.FS = nil
+	}
+	if n.master != nil {
+		opts.Seams.Salt = n.master
 	}
 	if len(w.nodes) > 1 {
 		for _, other := range w.nodes {

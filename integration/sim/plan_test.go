@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -34,6 +35,7 @@ type plan struct {
 	traits           map[string]bootTraits // by machine; only for plans with patchJob
 	onlyNodesFail    bool                  // so no reboot may fail
 
+	usesRealDisk       bool // for output and events; power failures then lose nothing
 	keepsWrapperBinary bool // so standby wrappers don't hand over at random
 }
 
@@ -42,6 +44,19 @@ type saltFaults struct {
 	maxDelay, maxLateDelay time.Duration
 	// falseErrRate is the probability that Publish returns an error although it sent the launch.
 	resolveErrRate, publishErrRate, falseErrRate, dropRate, lateRate, duplicateRate float64
+
+	usesFailover  bool     // each minion listens to one master at a time
+	omitsUncached bool     // as Salt 3008 does
+	withoutRole   []string // the machines that begin with otherRole
+}
+
+func (f *saltFaults) hasRandomFaults() bool {
+	return f.resolveErrRate+f.publishErrRate+f.falseErrRate+f.dropRate+f.lateRate > 0
+}
+
+// usesWrapper reports whether the named job has a wrapper.
+func (p *plan) usesWrapper(job string) bool {
+	return !slices.ContainsFunc(p.jobs, func(j testJob) bool { return j.name == job && j.lacksWrapper })
 }
 
 // neverMonth is the month in the schedule of a job that is never due. Simulations begin in January.
@@ -49,17 +64,20 @@ const neverMonth = "6"
 
 // testJob is the simulation's model of a job. The job is due at the listed seconds of every minute.
 type testJob struct {
-	name    string
-	seconds string // "*/5", "3,17,44", or "" for never
-	script  commandScript
-	after   string // job whose success also starts this job
-	splay   time.Duration
+	name     string
+	seconds  string // "*/5", "3,17,44", or "" for never
+	schedule string // a whole schedule instead, which only TestWeek can check
+	script   commandScript
+	after    string // job whose success also starts this job
+	splay    time.Duration
 
 	uses         []string // names of the resources that the job uses
 	queue        string   // value of overlap: "wait", "replace" or empty
 	startWithin  time.Duration
 	afterFailure string
 	reboot       *testReboot
+	roleTargets  string // a compound expression; without it, extraYAML has the targets
+	lacksWrapper bool
 
 	extraYAML []string // additional lines of the job's definition
 }
@@ -79,7 +97,13 @@ func (j testJob) writeYAML(b *strings.Builder) {
 	if j.seconds == "" {
 		schedule = "0 0 0 1 " + neverMonth + " *"
 	}
-	fmt.Fprintf(b, "%s:\n  schedule: '%s'\n  command: '%s'\n", j.name, schedule, j.script)
+	fmt.Fprintf(b, "%s:\n  schedule: '%s'\n  command: '%s'\n", j.name, cmp.Or(j.schedule, schedule), j.script)
+	if j.roleTargets != "" {
+		fmt.Fprintf(b, "  targets: '%s'\n  target_type: compound\n", j.roleTargets)
+	}
+	if j.lacksWrapper {
+		b.WriteString("  use_wrapper: false\n")
+	}
 	if j.after != "" {
 		fmt.Fprintf(b, "  after: %s\n", j.after)
 	}
@@ -198,6 +222,7 @@ func newPlan(seed uint64) *plan {
 		p.generateCatchUp(rng)
 	}
 	p.generatePlannedStarts(rand.New(rand.NewPCG(seed, 6)))
+	p.generateMasterFaults(rand.New(rand.NewPCG(seed, 7)))
 	slices.SortStableFunc(p.events, func(a, b event) int { return int(a.at - b.at) })
 	return p
 }
@@ -221,6 +246,15 @@ func (p *plan) generateSaltFaults(rng *rand.Rand) {
 		if rng.IntN(3) == 0 {
 			*rate = rng.Float64() * 0.4
 		}
+	}
+}
+
+// generateMasterFaults adds up to two outages of a master. See newSaltPlan for faults of the masters' data.
+func (p *plan) generateMasterFaults(rng *rand.Rand) {
+	p.salt.usesFailover = rng.IntN(3) == 0
+	for range rng.IntN(3) {
+		p.addEventNear(rng, randDurationBetween(rng, 3*time.Second, p.faultDuration), "master-dead", "master-hang")
+		p.events[len(p.events)-1].duration *= 4
 	}
 }
 

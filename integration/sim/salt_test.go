@@ -2,176 +2,243 @@ package sim
 
 import (
 	"context"
-	"errors"
-	"path"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/saltclient"
+	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// fakeSalt simulates Salt, which starts the wrappers. It is separate from the nodes, so a partitioned node can still
-// reach it.
+// fakeSalt is the Salt that the nodes' real clients talk to. The hosts of the first two nodes each have a master.
 type fakeSalt struct {
-	w *world
+	*salttest.Fleet
+	w       *world
+	masters []*saltMaster
+
+	// lookupFailures holds the moments at which a single call has failed.
+	lookupFailures faultPeriods
+
+	mu       sync.Mutex              // guards the fields below
+	facts    map[string][]minionFact // by machine, oldest first
+	roles    map[string]string       // what each machine's sources say
+	isBroken map[string]bool         // whether each machine's pillar fails to render
+	commands []*saltCommand          // of jobs without a wrapper
 }
 
-// nodeLauncher is one node's scheduler.Launcher, backed by the shared fakeSalt.
-type nodeLauncher struct {
-	*fakeSalt
-	node *node
+// saltMaster adds delays and the plan's random faults to a fake master. Only its own node can call it.
+type saltMaster struct {
+	*salttest.FakeMaster
+	node    *node
+	outages faultPeriods
 }
 
-var errSalt = errors.New("salt: minions did not return")
+func newFakeSalt(w *world) *fakeSalt {
+	s := &fakeSalt{
+		Fleet: salttest.NewFleet(), w: w,
+		facts: map[string][]minionFact{}, roles: map[string]string{}, isBroken: map[string]bool{},
+	}
+	s.OmitsUncached = w.plan.salt.omitsUncached
+	for _, n := range w.nodes[:min(len(w.nodes), 2)] {
+		n.master = &saltMaster{FakeMaster: s.NewMaster(n.name), node: n}
+		s.masters = append(s.masters, n.master)
+	}
+	for i, name := range w.plan.machines {
+		s.roles[name] = wantedRole
+		if slices.Contains(w.plan.salt.withoutRole, name) {
+			s.roles[name] = otherRole
+		}
+		s.changeMinion(name, func(m *salttest.Minion) {
+			for _, master := range s.masters {
+				m.Masters = append(m.Masters, master.Name())
+			}
+			s.refresh(name, m)
+			if w.plan.salt.usesFailover {
+				m.Masters = m.Masters[i%len(m.Masters):][:1]
+			}
+		})
+	}
+	s.OnJob(s.receive)
+	return s
+}
 
-// Resolve implements scheduler.Launcher.
-func (s nodeLauncher) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
-	s.node.gate.wait()
-	faults := &s.w.plan.salt
-	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
+// Run implements salt.Master.
+func (*saltMaster) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
+// beginCall delays a call, and makes it fail with the given probability.
+func (m *saltMaster) beginCall(ctx context.Context, name string, errRate float64) error {
+	w := m.node.w
+	m.node.gate.wait()
+	err := w.sleepContext(ctx, w.randDuration(w.plan.salt.maxDelay))
+	m.node.gate.wait()
+	if err != nil {
+		return fmt.Errorf("%w: %w", saltclient.ErrUnreachable, err)
+	}
+	if w.shouldInjectFault(errRate) {
+		w.history.recordFault("salt-"+name+"-error", "on %s", m.Name())
+		w.salt.lookupFailures.addAroundNow(time.Millisecond)
+		return fmt.Errorf("%w: a simulated failure", saltclient.ErrUnreachable)
+	}
+	return nil
+}
+
+// Resolve implements saltclient.Master.
+func (m *saltMaster) Resolve(ctx context.Context, e saltclient.TargetExpression) (saltclient.MatchResult, error) {
+	if err := m.beginCall(ctx, "resolve", m.node.w.plan.salt.resolveErrRate); err != nil {
+		return saltclient.MatchResult{}, err
+	}
+	return m.FakeMaster.Resolve(ctx, e)
+}
+
+// Ping implements saltclient.Master.
+func (m *saltMaster) Ping(ctx context.Context, p saltclient.Ping, answered func(string)) error {
+	if err := m.beginCall(ctx, "ping", 0); err != nil {
+		return err
+	}
+	return m.FakeMaster.Ping(ctx, p, answered)
+}
+
+// Publish implements saltclient.Master. It may fail before or after it sends the job, and minions may miss the job.
+func (m *saltMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]string, error) {
+	w := m.node.w
+	if err := m.beginCall(ctx, "publish", w.plan.salt.publishErrRate); err != nil {
 		return nil, err
 	}
-	s.node.gate.wait()
-	if s.w.shouldInjectFault(faults.resolveErrRate) {
-		s.w.history.recordFault("salt-resolve-error", "%s", job.Name)
-		return nil, errSalt
+	w.history.logf("%s publishes %s %s to %v", m.Name(), p.Function, p.ID, p.Target.Text)
+	minions, err := m.FakeMaster.Publish(ctx, p)
+	if err == nil && w.shouldInjectFault(w.plan.salt.falseErrRate) {
+		w.history.recordFault("salt-doubtful", "%s", p.ID)
+		w.salt.lookupFailures.addAroundNow(time.Millisecond)
+		return nil, fmt.Errorf("%w: a simulated timeout", saltclient.ErrOutcomeUnknown)
 	}
-	var out []saltpeter.ResolvedMachine
-	for _, m := range s.w.machines {
-		if matchesTargets(&job, m.name) && (len(subset) == 0 || slices.Contains(subset, m.name)) {
-			out = append(out, saltpeter.ResolvedMachine{Machine: m.name, Up: !needUp || m.isUp()})
-		}
-	}
-	return out, nil
+	return minions, err
 }
 
-func matchesTargets(job *saltpeter.Job, name string) bool {
-	if job.TargetType == "list" {
-		return slices.Contains(job.Targets, name)
+// receive runs a job on its minion, possibly late. The minion may also miss its next job, or run a launch twice, as it
+// does once it has forgotten the job's ID.
+func (s *fakeSalt) receive(job salttest.Job) {
+	w := s.w
+	faults := &w.plan.salt
+	delays := []time.Duration{w.randDuration(faults.maxDelay)}
+	if w.shouldInjectFault(faults.lateRate) {
+		delays[0] = w.randDuration(faults.maxLateDelay)
+		w.history.recordFault("salt-late", "%s for %s by %s", job.ID, job.Minion, delays[0])
 	}
-	ok, err := path.Match(strings.Join(job.Targets, ","), name)
-	return ok && err == nil
+	if len(job.Wrappers) > 0 && w.shouldInjectFault(faults.duplicateRate) {
+		delays = append(delays, w.randDuration(faults.maxLateDelay))
+		w.history.recordFault("salt-twice", "%s for %s after %s", job.ID, job.Minion, delays[1])
+	}
+
+	for _, delay := range delays {
+		w.wg.Go(func() {
+			if w.shouldInjectFault(faults.dropRate) {
+				w.history.recordFault("salt-lost", "the next job for %s", job.Minion)
+				s.UpdateMinion(job.Minion, func(m *salttest.Minion) { m.MissedJobs = 1 })
+			}
+			m := w.machineByName(job.Minion)
+			boots := w.bootCount(job.Minion)
+			if w.sleepContext(w.ctx, delay) != nil {
+				return
+			}
+			m.gate.wait()
+			if m.isUp() && w.bootCount(job.Minion) == boots {
+				s.runJob(m, job)
+			}
+		})
+	}
 }
 
-// Certain implements scheduler.Launcher.
-func (nodeLauncher) Certain() bool { return false }
-
-// Publish implements scheduler.Launcher. It may fail before or after it sends the launch, and each machine may get the
-// launch late, twice or not at all.
-func (s nodeLauncher) Publish(
-	ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration,
-) error {
-	s.node.gate.wait()
-	faults := &s.w.plan.salt
-	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
-		return err
-	}
-	s.node.gate.wait()
-	if s.w.shouldInjectFault(faults.publishErrRate) {
-		s.w.history.recordFault("salt-publish-error", "%s", launch.RunID)
-		return errSalt
-	}
-	s.w.history.logf("%s publishes %s to %d machines", s.node.name, launch.RunID, len(launch.Machines))
-	for _, name := range launch.Machines {
-		delay := s.w.randDuration(faults.maxDelay)
-		switch {
-		case !s.w.machineByName(name).isUp(): // Salt queues nothing
-			continue
-		case s.w.shouldInjectFault(faults.dropRate):
-			s.w.history.recordFault("salt-lost", "%s for %s", launch.RunID, name)
-			continue
-		case s.w.shouldInjectFault(faults.lateRate):
-			delay = s.w.randDuration(faults.maxLateDelay)
-			s.w.history.recordFault("salt-late", "%s for %s by %s", launch.RunID, name, delay)
+func (s *fakeSalt) runJob(m *machine, job salttest.Job) {
+	switch {
+	case job.Function == "saltutil.find_job":
+		reply := saltclient.Return{Success: true, Stdout: "{}"}
+		if s.findRunningCommand(job) != nil {
+			reply.Stdout = `{"fun": "cmd.run_all"}`
 		}
-		s.deliverLaunch(launch.ID, name, delay, window, !launch.IsFollowUp) // a follow-up has its own job ID
-		if s.w.shouldInjectFault(faults.duplicateRate) {
-			duplicateDelay := s.w.randDuration(faults.maxLateDelay)
-			s.w.history.recordFault("salt-twice", "%s for %s after %s", launch.RunID, name, duplicateDelay)
-			s.deliverLaunch(launch.ID, name, duplicateDelay, window, false) // as through a second master
+		job.Reply(reply)
+	case job.Function == "saltutil.term_job", job.Function == "saltutil.kill_job":
+		if command := s.findRunningCommand(job); command != nil {
+			command.stop()
 		}
+		job.Reply(saltclient.Return{Success: true})
+	case job.Kwargs["env"] != nil && job.Wrappers == nil:
+		s.runWithoutWrapper(m, job)
+	default:
+		for _, start := range job.Wrappers {
+			m.startWrapper(start, nil)
+		}
+		job.Reply(saltclient.Return{Success: true})
 	}
-	if s.w.shouldInjectFault(faults.falseErrRate) {
-		s.w.history.recordFault("salt-doubtful", "%s", launch.RunID)
-		return errSalt
-	}
-	return nil
 }
 
-// Place implements scheduler.Prestarter.
-func (nodeLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
-
-// grainTarget matches all machines, and stands for a grain, which the settings of the simulation don't allow.
-const grainTarget = "m?*"
-
-// Judged implements scheduler.Prestarter.
-func (nodeLauncher) Judged(job *saltpeter.Job) bool { return slices.Contains(job.Targets, grainTarget) }
-
-// Judge implements scheduler.Prestarter.
-func (s nodeLauncher) Judge(ctx context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
-	return s.Ping(ctx, machines)
+// saltCommand records what a command without a wrapper really did. It is guarded by fakeSalt.mu.
+type saltCommand struct {
+	run, machine string
+	jobID        saltpeter.LaunchID
+	startedAt    time.Time
+	boot         int
+	isRunning    bool
+	result       *saltclient.Return // nil if it was stopped, or its machine lost power
+	stop         context.CancelFunc
 }
 
-// Summon implements scheduler.Prestarter. As with Publish, each machine may get the request late, twice or not at all.
-func (s nodeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	s.node.gate.wait()
-	faults := &s.w.plan.salt
-	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
-		return err
-	}
-	s.w.history.logf("%s starts standby wrappers on %d machines", s.node.name, len(machines))
-	for _, name := range machines {
-		delay := s.w.randDuration(faults.maxDelay)
-		if s.w.shouldInjectFault(faults.dropRate) {
-			s.w.history.recordFault("ring-lost", "%s for %s", name, job.Name)
-			continue
-		}
-		if s.w.shouldInjectFault(faults.lateRate) {
-			delay = s.w.randDuration(faults.maxLateDelay)
-		}
-		copies := 1
-		if s.w.shouldInjectFault(faults.duplicateRate) {
-			copies++
-		}
-		for range copies {
-			s.w.wg.Go(func() {
-				if s.w.sleepContext(s.w.ctx, delay) == nil {
-					s.w.machineByName(name).startStandbyWrapper(spread, nil)
-				}
-			})
+func (s *fakeSalt) findRunningCommand(job salttest.Job) *saltCommand {
+	boot := s.w.bootCount(job.Minion)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.commands {
+		if c.isRunning && c.boot == boot && c.machine == job.Minion && c.jobID.String() == job.Kwargs["jid"] {
+			return c
 		}
 	}
 	return nil
 }
 
-// deliverLaunch starts a wrapper after the delay. With dropIfSeen, the minion ignores a launch that it has had before.
-func (s *fakeSalt) deliverLaunch(id saltpeter.LaunchID, name string, delay, window time.Duration, dropIfSeen bool) {
-	s.w.wg.Go(func() {
-		if s.w.sleepContext(s.w.ctx, delay) != nil {
-			return
-		}
-		m := s.w.machineByName(name)
-		isNew := m.rememberJobID(id)
-		if isNew || !dropIfSeen {
-			m.startWrapper(id, window)
-		}
-	})
+func (s *fakeSalt) runWithoutWrapper(m *machine, job salttest.Job) {
+	w := s.w
+	text, _ := job.Kwargs["cmd"].(string)
+	text, _, _ = strings.Cut(text[strings.Index(text, "sim "):], `"`) // a template may surround it
+	script, err := parseScript(text)
+	if err != nil {
+		w.history.failf("salt", "%s got a wrong command: %v", m.name, err)
+		return
+	}
+	ctx, stop := context.WithCancel(w.ctx)
+	defer stop()
+	command := &saltCommand{
+		run: stringInMap(job.Kwargs["env"], "SP_JOB_INSTANCE_NAME"), machine: m.name, jobID: job.ID,
+		startedAt: time.Now(), boot: w.bootCount(m.name), isRunning: true, stop: stop,
+	}
+	s.mu.Lock()
+	s.commands = append(s.commands, command)
+	s.mu.Unlock()
+	w.history.logf("EXEC %s on %s without a wrapper: %s", command.run, m.name, script)
+
+	result := saltclient.Return{Code: script.exitCode, Success: script.exitCode == 0, Stdout: command.run + " " + m.name}
+	hasEnded := w.sleepContext(ctx, script.duration) == nil && m.isUp() && w.bootCount(m.name) == command.boot
+	s.mu.Lock()
+	command.isRunning = false
+	if hasEnded {
+		command.result = &result
+	}
+	s.mu.Unlock()
+	if hasEnded {
+		job.Reply(result)
+	}
 }
 
-// Ping implements scheduler.Launcher.
-func (s nodeLauncher) Ping(ctx context.Context, machines []string) (up []string, err error) {
-	s.node.gate.wait()
-	for _, name := range machines {
-		if s.w.machineByName(name).isUp() {
-			up = append(up, name)
-		}
+// stringInMap returns a value of a map of strings. The map has another type if a node has forwarded it.
+func stringInMap(values any, key string) string {
+	if typed, ok := values.(map[string]string); ok {
+		return typed[key]
 	}
-	if len(up) < len(machines) {
-		<-ctx.Done()
-		return up, nil
-	}
-	return up, s.w.sleepContext(ctx, s.w.randDuration(s.w.plan.salt.maxDelay))
+	untyped, _ := values.(map[string]any)
+	text, _ := untyped[key].(string)
+	return text
 }

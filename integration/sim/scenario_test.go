@@ -145,7 +145,7 @@ func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
 	}
 	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 		first := w.lastLeader.Load()
-		w.launchNodes = []*node{first}
+		w.onlyLaunchNode.Store(first)
 		if w.startAndWaitForExec("long") == nil {
 			return
 		}

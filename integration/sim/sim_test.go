@@ -193,11 +193,19 @@ func (w *world) run() {
 func (w *world) reportResult() {
 	violations, lines := w.history.results()
 	if len(violations) > 0 || w.t.Failed() {
-		w.t.Errorf("seed %d: %d violations:\n  %s\nhistory (replay with SIM_SEED=%d):\n%s",
-			w.seed, len(violations), strings.Join(violations, "\n  "), w.seed, strings.Join(lines, "\n"))
+		w.t.Errorf("seed %d: %d violations:\n  %s\nrepeat it with: %s\nhistory:\n%s",
+			w.seed, len(violations), strings.Join(violations, "\n  "), w.replayCommand(), strings.Join(lines, "\n"))
 	} else if os.Getenv("SIM_LOG") != "" {
 		w.t.Logf("history:\n%s", strings.Join(lines, "\n"))
 	}
+}
+
+func (w *world) replayCommand() string {
+	test, _, _ := strings.Cut(w.t.Name(), "/")
+	if test == "TestWeek" {
+		return fmt.Sprintf("make sim-week SEED=%d", w.seed)
+	}
+	return fmt.Sprintf("make sim RUN='^%s$' SEED=%d", test, w.seed)
 }
 
 // quiesce stops all faults and waits for every run and wrapper to end. It reports whether they ended in time.

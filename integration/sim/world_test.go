@@ -30,16 +30,15 @@ type world struct {
 	net     *vnet.Network
 	keyring *keys.Keyring
 
-	keyFile     string
-	nodes       []*node
-	launchNodes []*node // nodes whose gateways are listed in a launch
-	machines    []*machine
-	salt        *fakeSalt
-	executions  executionLog
-	commits     *commitLog
-	files       *configFiles
-	operator    *operator
-	readers     *readChecker
+	keyFile    string
+	nodes      []*node
+	machines   []*machine
+	salt       *fakeSalt
+	executions executionLog
+	commits    *commitLog
+	files      *configFiles
+	operator   *operator
+	readers    *readChecker
 
 	proposals    proposalLog
 	clocks       clockLog
@@ -51,6 +50,8 @@ type world struct {
 	// returns.
 	onPropose atomic.Pointer[func(cmd fsm.Command) error]
 
+	// onlyLaunchNode, if set, replaces the gateways that new wrappers are given.
+	onlyLaunchNode atomic.Pointer[node]
 	// dropKillNotifications makes nodes apply kills without notifying their gateways, as happens when a kill arrives in
 	// a snapshot.
 	dropKillNotifications atomic.Bool
@@ -83,7 +84,6 @@ func newWorld(t *testing.T, p *plan, keyring *keys.Keyring, keyFile, dir string)
 		rand:    rand.New(rand.NewPCG(p.seed, 2)),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.salt = &fakeSalt{w}
 	w.commits = newCommitLog(w)
 	w.operator = newOperator(w)
 	w.readers = &readChecker{w: w}
@@ -91,7 +91,7 @@ func newWorld(t *testing.T, p *plan, keyring *keys.Keyring, keyFile, dir string)
 		w.nodes = append(w.nodes, nil)
 		w.nodes[len(w.nodes)-1] = newNode(w, name)
 	}
-	w.launchNodes = w.nodes
+	w.salt = newFakeSalt(w)
 	for _, name := range p.machines {
 		w.machines = append(w.machines, newMachine(w, name))
 	}

@@ -31,6 +31,7 @@ const maxRecentJobs = 100
 type Minion struct {
 	Down             bool          // runs no jobs and never replies, but masters still list it
 	Silent           bool          // runs jobs but never replies
+	MissedJobs       int           // it misses this many more published jobs, as while it reconnects
 	Delay            time.Duration // how long its replies take to arrive
 	DuplicateReplies bool          // sends each reply twice; the master stores only one copy of a return
 	Masters          []string      // masters that it is connected to; nil means all
@@ -62,6 +63,7 @@ type Fleet struct {
 	minions    map[string]*Minion
 	groups     map[string][]string // the terms of each nodegroup
 	execute    func(minion string, p *saltclient.Publication) saltclient.Return
+	runJob     func(Job)                             // replaces execute
 	executions map[saltpeter.LaunchID]map[string]int // how often each minion has run each job
 	// returns holds the minions' results, by master name and job ID. A minion sends its result to the first master from
 	// which it received the job.
@@ -192,6 +194,10 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		if m == nil || !f.matchesMinionLocalData(id, master, p.Target) {
 			continue
 		}
+		if m.MissedJobs > 0 {
+			m.MissedJobs--
+			continue
+		}
 		if isNewJob := m.receiveJob(p.ID.String()); !isNewJob {
 			continue
 		}
@@ -206,18 +212,26 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
 		} else if matched {
 			f.executions[p.ID][id]++
+			if f.runJob != nil {
+				f.runJob(f.newJob(id, master, p))
+				continue
+			}
 			ret = f.execute(id, p)
 		}
-		ret.Minion = id
-
-		// Send the result to the master.
-		if m.Silent {
-			continue
-		}
-		if f.returns[master] == nil {
-			f.returns[master] = make(map[saltpeter.LaunchID][]scheduledReturn)
-		}
-		scheduled := scheduledReturn{arrivesAt: time.Now().Add(m.Delay), Return: ret}
-		f.returns[master][p.ID] = append(f.returns[master][p.ID], scheduled)
+		f.sendReturn(id, master, p.ID, ret)
 	}
+}
+
+// sendReturn sends a minion's result of a job to a master. f.mu must be held.
+func (f *Fleet) sendReturn(id, master string, job saltpeter.LaunchID, ret saltclient.Return) {
+	m := f.minions[id]
+	if m.Silent {
+		return
+	}
+	if f.returns[master] == nil {
+		f.returns[master] = make(map[saltpeter.LaunchID][]scheduledReturn)
+	}
+	ret.Minion = id
+	scheduled := scheduledReturn{arrivesAt: time.Now().Add(m.Delay), Return: ret}
+	f.returns[master][job] = append(f.returns[master][job], scheduled)
 }

@@ -156,10 +156,7 @@ func (f *Fleet) checkMinionSideMatch(
 	if found := guardedCommandPattern.FindStringSubmatch(command); found != nil {
 		hasCheck = true
 		quotedTerms, message, exitCode := found[1], found[2], found[3]
-		for literal := range strings.SplitSeq(quotedTerms, ", ") {
-			term, _ := strconv.Unquote(literal)
-			terms = append(terms, term)
-		}
+		terms = compoundOfLiterals(quotedTerms).Text
 		hasPillarErrors := f.minions[id].pillarFor(master)["_errors"] != ""
 		if broken := brokenPillarPattern.FindStringSubmatch(command); broken != nil && hasPillarErrors {
 			message = broken[1]

@@ -1,0 +1,251 @@
+package sim
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/saltclient/salttest"
+)
+
+// These events show that the checks of this file had something to check.
+const (
+	eventExcluded          = "excluded-by-masters"
+	eventKept              = "kept-without-data"
+	eventRanWithoutWrapper = "ran-without-wrapper"
+)
+
+// matchLeadTime is how long before a run its targets may be matched. docs/salt.md: "The masters match the targets for
+// each run, up to 30 seconds early". The match itself takes a moment too.
+const matchLeadTime = 35 * time.Second
+
+// roleRun is a run of a job that targets a role, on all of the job's machines.
+type roleRun struct {
+	id, targets string
+	matchedAt   time.Time
+	byMachine   map[string]*targetHistory
+}
+
+// has reports whether a machine belongs to the run. An unmatched one doesn't, see docs/states.md: "the machine turned
+// out not to be one of the job's targets".
+func (r *roleRun) has(machine string) bool {
+	return r.byMachine[machine] != nil && r.byMachine[machine].latest.State != saltpeter.Unmatched
+}
+
+// roleIn returns the role that a copy of a machine's data has for the run's targets.
+func (r *roleRun) roleIn(data *salttest.Data) string {
+	switch {
+	case data == nil:
+		return lostCopy
+	case strings.Contains(r.targets, "I@"):
+		return cmp.Or(data.Pillar["role"], brokenPillar)
+	default:
+		return data.Grains["role"]
+	}
+}
+
+// roleCopies holds the values that the copies of a machine's role have had during a period.
+type roleCopies struct {
+	cached, own, masters []string
+	wasDown              bool
+}
+
+func (s *fakeSalt) copiesDuring(r *roleRun, machine string, from, to time.Time) (c roleCopies) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	facts := s.facts[machine]
+	for i, fact := range facts {
+		if fact.at.After(to) || (i+1 < len(facts) && facts[i+1].at.Before(from)) {
+			continue
+		}
+		for _, data := range fact.cached {
+			c.cached = append(c.cached, r.roleIn(data))
+		}
+		for _, data := range fact.own {
+			c.own = append(c.own, r.roleIn(&data))
+		}
+		c.masters = append(c.masters, strings.Join(fact.masters, " "))
+		c.wasDown = c.wasDown || fact.isDown
+	}
+	return c
+}
+
+func isAll(values []string, want string) bool {
+	return !slices.ContainsFunc(values, func(value string) bool { return value != want })
+}
+
+// didAllMastersAnswer reports whether no master failed during a period, and no node that might have asked one.
+func (s *fakeSalt) didAllMastersAnswer(from, to time.Time) bool {
+	hasFailed := func(m *saltMaster) bool { return m.outages.overlaps(from, to) }
+	return !slices.ContainsFunc(s.masters, hasFailed) && !s.lookupFailures.overlaps(from, to) &&
+		!s.w.faultPeriods.overlaps(from, to)
+}
+
+// roleRunsByJob returns the runs that have got their machines, oldest first.
+func (w *world) roleRunsByJob(view *fsm.View) map[string][]*roleRun {
+	byJob := map[string][]*roleRun{}
+	for _, target := range w.commits.targetHistories() {
+		run, _ := view.Run(target.ref.Run)
+		job, _ := view.Definition(run.Digest)
+		if job.TargetType != "compound" || len(run.Machines) > 0 {
+			continue
+		}
+		runs := byJob[run.Job]
+		if len(runs) == 0 || runs[len(runs)-1].id != run.ID {
+			runs = append(runs, &roleRun{
+				run.ID, strings.Join(job.Targets, " "), target.changes[0].at, map[string]*targetHistory{},
+			})
+		}
+		runs[len(runs)-1].byMachine[target.machine] = target
+		byJob[run.Job] = runs
+	}
+	return byJob
+}
+
+// checkTargets compares the machines of each run with what the masters and minions knew.
+func (w *world) checkTargets(view *fsm.View) {
+	hasRun := map[targetKey]bool{}
+	for key := range w.executionsByTarget() {
+		hasRun[key] = true
+	}
+	w.salt.mu.Lock()
+	for _, c := range w.salt.commands {
+		hasRun[targetKey{c.run, c.machine}] = true
+	}
+	w.salt.mu.Unlock()
+
+	for _, runs := range w.roleRunsByJob(view) {
+		for i, run := range runs {
+			for _, machine := range w.plan.machines {
+				w.checkExcludedMachine(run, machine, i > 0 && runs[i-1].has(machine))
+				if i > 0 && runs[i-1].targets == run.targets && runs[i-1].has(machine) {
+					w.checkFormerMember(runs[i-1], run, machine)
+				}
+				if run.byMachine[machine] != nil {
+					w.checkResultOfMember(run, run.byMachine[machine], hasRun[targetKey{run.id, machine}])
+				}
+			}
+		}
+	}
+}
+
+// checkExcludedMachine checks that, while all masters answer and no refusal is in doubt, no run includes a machine that
+// has usable data, all of which excludes it.
+func (w *world) checkExcludedMachine(run *roleRun, machine string, wasMember bool) {
+	from := run.matchedAt.Add(-matchLeadTime)
+	copies := w.salt.copiesDuring(run, machine, from, run.matchedAt)
+	// docs/salt.md: "A refusal is in doubt if the machine was in the last run, and either a master is down or the
+	// master through which the minion answers lacks its data."
+	isRefused := isAll(copies.cached, otherRole)
+	if !wasMember {
+		now := w.salt.copiesDuring(run, machine, run.matchedAt, run.matchedAt)
+		isRefused = slices.Contains(now.cached, otherRole) && !slices.Contains(copies.cached, wantedRole) &&
+			len(copies.masters) == 1
+	}
+	if !isRefused || !w.salt.didAllMastersAnswer(from, run.matchedAt) {
+		return
+	}
+	w.history.countEvent(eventExcluded)
+	if run.has(machine) {
+		w.history.failf("targets", "%s has %s, although the masters' copies are %v", run.id, machine, copies.cached)
+	}
+}
+
+// checkFormerMember checks that a machine that has its role doesn't drop out because a master died or lost its cache.
+func (w *world) checkFormerMember(last, run *roleRun, machine string) {
+	from := last.matchedAt.Add(-matchLeadTime)
+	copies := w.salt.copiesDuring(run, machine, from, run.endOf(machine))
+	// docs/salt.md: "A cache that is wrong but looks healthy keeps a machine out until its pillar is next compiled."
+	if slices.Contains(copies.own, otherRole) || slices.Contains(copies.cached, otherRole) {
+		return
+	}
+	if !isAll(copies.cached, wantedRole) || !w.salt.didAllMastersAnswer(from, run.matchedAt) {
+		w.history.countEvent(eventKept)
+	}
+	if !run.has(machine) {
+		w.history.failf("targets", "%s has dropped out after %s, although it has its role; the masters' copies are %v",
+			machine, last.id, copies.cached)
+	}
+}
+
+// endOf returns when a machine's result last changed, or when the run got its machines if it lacks that machine.
+func (r *roleRun) endOf(machine string) time.Time {
+	if target := r.byMachine[machine]; target != nil {
+		return target.changes[len(target.changes)-1].at
+	}
+	return r.matchedAt
+}
+
+// checkResultOfMember checks that a command runs only where the minion's own data allows it, and that one failed master
+// costs no start on a healthy machine that also listens to the other.
+func (w *world) checkResultOfMember(run *roleRun, target *targetHistory, hasRun bool) {
+	from, to := run.matchedAt.Add(-matchLeadTime), run.endOf(target.machine)
+	copies := w.salt.copiesDuring(run, target.machine, from, to)
+	state := target.latest.State
+
+	// docs/salt.md: "Frequent jobs therefore put no load on Salt, and keep running if all masters are down."
+	if hasRun && !slices.Contains(copies.own, wantedRole) && w.salt.didAllMastersAnswer(from, to) {
+		w.history.failf("targets", "%s ran on %s, whose own copies are %v", run.id, target.machine, copies.own)
+	}
+
+	isReachable := slices.ContainsFunc(w.salt.masters, func(m *saltMaster) bool {
+		isUnused := func(masters string) bool { return !strings.Contains(masters, m.Name()) }
+		return !m.outages.overlaps(from, to) && !slices.ContainsFunc(copies.masters, isUnused)
+	})
+	isHealthy := isReachable && isAll(copies.own, wantedRole) && !copies.wasDown
+	isCalm := !w.plan.salt.hasRandomFaults() && !w.faultPeriods.overlaps(from, to)
+	if isHealthy && isCalm && (state == saltpeter.NotStarted || state == saltpeter.Unreachable) {
+		w.history.failf("targets", "%s on %s is %s, although a master could reach it: %s",
+			run.id, target.machine, state, target.latest.Text)
+	}
+}
+
+// checkCommandsWithoutWrapper checks G1, G3 and G4 for the commands that Salt has run itself.
+func (w *world) checkCommandsWithoutWrapper(n *node) {
+	w.salt.mu.Lock()
+	defer w.salt.mu.Unlock()
+	commands := map[targetKey]*saltCommand{}
+	histories := w.historiesByTarget()
+	for _, c := range w.salt.commands {
+		key := targetKey{c.run, c.machine}
+		if commands[key] != nil || histories[key] == nil || c.startedAt.Before(histories[key].changes[0].at) {
+			w.history.failf("G1", "%s on %s was executed twice, or without a run", c.run, c.machine)
+		}
+		commands[key] = c
+		w.history.countEvent(eventRanWithoutWrapper)
+	}
+
+	for key, target := range histories {
+		command, recorded := commands[key], target.latest
+		switch {
+		case w.plan.usesWrapper(target.job):
+		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.IsSkipped():
+			if command != nil {
+				w.history.failf("G4", "%s on %s is %s, but was executed", key.run, key.machine, recorded.State)
+			}
+		case recorded.State == saltpeter.Failed && strings.Contains(readOutput(n, target), "its pillar has errors"):
+			// saltclient/DESIGN.md: "not-started if its pillar has errors (failed without the wrapper)"
+		case recorded.State == saltpeter.OK, recorded.State == saltpeter.Failed:
+			output := readOutput(n, target)
+			if command == nil || command.result == nil || command.result.Code != recorded.Code ||
+				strings.TrimSpace(output) != command.result.Stdout {
+				w.history.failf("G4", "%s on %s is %s with code %d and output %q, but did this: %+v",
+					key.run, key.machine, recorded.State, recorded.Code, output, command)
+			}
+		}
+	}
+}
+
+func readOutput(n *node, target *targetHistory) string {
+	var output strings.Builder
+	key := outlog.Key{Run: target.ref.Run, Target: target.ref.Target}
+	_ = n.proc.Load().state.Output().Frames(key, 0, func(frame outlog.Frame) bool { // the callers compare it
+		output.Write(frame.Data)
+		return true
+	})
+	return output.String()
+}
