@@ -9,7 +9,7 @@ permissions:
 jobs:
   production:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 100
     # The hosts are containers. Their disks are overlay mounts, which can't be stored on this container's own overlay.
     container:
       image: golang:1.26-bookworm
