@@ -171,6 +171,8 @@ func (c *checker) checkRun(run *Run) {
 		return
 	}
 	// A retry or catch-up run may have fewer machines than its job. Other checks cover which ones it has.
+	// docs/retries.md: "A retry repeats a run on the machines where it failed."
+	// docs/retries.md: "catch_up runs a job on machines that were off at the scheduled time"
 	mayHaveFewer := run.Cause == "retry" || run.Cause == causeCatchUp
 	isValidSubset := mayHaveFewer && 0 < len(targets) && len(targets) <= job.Machines
 	switch {
@@ -178,6 +180,7 @@ func (c *checker) checkRun(run *Run) {
 		c.report("end", at, "run %s is %s after everything came to rest", run.ID, run.State)
 	case run.State == "launch-failed":
 		// A restore can interrupt a run before some or all of its machines are known.
+		// docs/recovery.md: "Runs that were unfinished in the backup end with code 253, restored."
 		interruptedByRestore := run.Text == restoredText && c.mayBeUnfinishedAtEpoch(run)
 		if !interruptedByRestore {
 			c.report("G4", at, "run %s: launch-failed: %s", run.ID, run.Text)
@@ -258,7 +261,9 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
 	case "lost":
+		// docs/recovery.md: "Runs that were unfinished in the backup end with code 253, restored."
 		lostInRestore := target.Text == restoredText && target.Presumed && c.mayBeUnfinishedAtEpoch(run)
+		// For a killed wrapper, docs/states.md: "lost: nothing was heard from that wrapper for a minute"
 		if !c.wrapperWasKilled(run, target) && !lostInRestore {
 			reportTarget("G4", "its wrapper was not hurt")
 		}
@@ -270,6 +275,8 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 	default:
 		reportTarget("end", "it has no outcome after everything came to rest")
 	}
+	// docs/stopping.md: "A kill sends SIGTERM to the command and its descendants"
+	// docs/jobs.md: "after this time, the command is killed and gets the exit code 124"
 	mayDie := target.State == "killed" || target.State == "timeout" || c.history.killedRuns[run.ID]
 	if len(executions) > 0 && !ended && !mayDie && !c.timedOutBeforeCrash(job, run, target, executions[0]) {
 		reportTarget("G8", "its command was started and never ended")
@@ -301,19 +308,24 @@ func (c *checker) checkNotStarted(
 
 // hasReasonNotToStart reports whether a recorded fault or the job's settings explain why target never started.
 func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
-	// A restore invalidates the launch tokens of the runs that it interrupts.
+	// docs/states.md: "If a machine stops answering before its grant, the command certainly didn't run."
+	// docs/recovery.md: "Runs that were unfinished in the backup end with code 253, restored."
 	if c.wrapperWasKilled(run, target) || c.mayBeUnfinishedAtEpoch(run) {
 		return true
 	}
 	switch target.State {
 	case "maintenance":
+		// docs/stopping.md: "Maintenance of a machine makes every job leave that machine out."
 		return c.mayHaveHadMaintenance(target.Machine, run)
 	case "unreachable":
+		// docs/states.md: "unreachable: the machine never responded."
 		return c.minionMayHaveBeenDown(target.Machine, run)
 	case "not-started":
+		// For lockfile, docs/jobs.md: "If another job has locked the same file, the command doesn't start."
 		if c.stoppedAfterFailures(job, run, target) || c.retryHadToSkip(run, target) || job.Lockfile != "" {
 			return true
 		}
+		// docs/states.md: "If a machine stops answering before its grant, the command certainly didn't run."
 		if c.minionMayHaveBeenDown(target.Machine, run) { // a minion that is killed forgets the launches it has queued
 			return true
 		}
@@ -321,6 +333,7 @@ func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
 			return false
 		}
 		// The job's lock may be held by a command from an earlier epoch, or by a command whose wrapper was killed.
+		// docs/states.md: "the command never ran, for example because another command held its lock file"
 		return c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run) ||
 			c.anyWrapperWasKilled(job.Name, target.Machine)
 	default:
@@ -384,6 +397,7 @@ func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
 
 // timedOutBeforeCrash reports whether a lost command's time was over before its standby wrapper was killed. The wrapper
 // may then have ended the command without recording that.
+// docs/jobs.md: "after this time, the command is killed and gets the exit code 124"
 func (c *checker) timedOutBeforeCrash(job *Job, run *Run, target *Target, execution Execution) bool {
 	deadline := time.Unix(int64(job.Timeout), execution.Start.unixNano)
 	isAfterDeadline := func(crash StandbyCrash) bool {
@@ -409,6 +423,7 @@ func (c *checker) anyWrapperWasKilled(job, machine string) bool {
 
 // checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command
 // may have been cut off, so a prefix is enough.
+// G3 covers only acknowledged output, see docs/promises.md: "Acknowledged output is never lost"
 func (c *checker) checkOutput(
 	reportTarget func(promise, format string, args ...any), key TargetKey, job *Job, target *Target, wantComplete bool,
 ) {
@@ -425,19 +440,24 @@ func (c *checker) checkOutput(
 	switch {
 	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):
 		// The test deleted part of this output from all nodes.
+		// docs/recovery.md: "Once all nodes have confirmed that they lack it, you get an alert. Its content is then
+		// lost."
 		if c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || !isExplainedBy(c.gapBytes[key]) {
 			reportTarget("G3",
 				"%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out",
 				len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
 		}
 	case target.LeftOut != 0 && c.restoredRuns[key.Instance]:
-		// The restored state did not contain part of this output.
+		// docs/api.md: "the gap has not_restored if a backup lacked it"
+		// docs/recovery.md: "The last moments of history may be missing, along with output that the survivor hadn't
+		// copied yet."
 		if !isExplainedBy(target.LeftOut) {
 			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d",
 				len(got), target.LeftOut, len(want))
 		}
 	case target.LeftOut == len(want) && len(got) == 0 && target.Ended.Before(c.OutputExpiresUntil):
-		// Retention has deleted this output before the test could collect it.
+		// The test lowered output_total before it could collect this output.
+		// docs/history.md: "When that is reached, old output is deleted, but the runs and their results stay."
 	case target.LeftOut != 0:
 		reportTarget("G3", "%d bytes were left out", target.LeftOut)
 	case wantComplete && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):

@@ -25,6 +25,7 @@ func (c *checker) checkRetries(job *Job) {
 		var failed []string
 		for _, target := range c.Targets[run.ID] {
 			isRetryable := slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State)
+			// For a lost machine, docs/retries.md: "It isn't retried, because its command may still be running."
 			if !target.Presumed && isRetryable {
 				failed = append(failed, target.Machine)
 			}
@@ -32,6 +33,9 @@ func (c *checker) checkRetries(job *Job) {
 		needsRetry := run.State == "failed" && run.KilledBy == "" && run.Retry.Number < job.Retries && len(failed) > 0
 		// A run that was collected early may not name its retry yet, so the retry itself counts too.
 		wasRetried := len(retriesByParent[run.ID]) > 0 || run.Retry.Next != ""
+		// docs/retries.md: "The next scheduled run cancels a waiting retry"
+		// docs/retries.md: "A retry is canceled if you kill the run, or if it is due during a pause or the job's
+		// maintenance."
 		isDroppedOrPending := run.Retry.Dropped != "" || run.Retry.At != nil
 		if needsRetry && !wasRetried && !isDroppedOrPending {
 			c.report("retry", *run.Claimed, "run %s failed on %v, is not tried again and does not say why",
@@ -63,6 +67,7 @@ func (c *checker) retryHadToSkip(run *Run, target *Target) bool {
 
 // checkDependentRuns checks a job that starts after another job. Each successful run of the other job must have caused
 // exactly one run or one recorded skip.
+// docs/concepts.md: "A start is skipped if it isn't allowed at that moment"
 func (c *checker) checkDependentRuns(job *Job) {
 	if job.After == "" {
 		return

@@ -103,9 +103,12 @@ func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
 func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool {
 	switch reason {
 	case "overlap":
+		// docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or
+		// while the previous run is unfinished."
 		return !job.AllowOverlap && !job.OverlapByMachine
 	case "maintenance":
 		// A window must cover the tick, or the time at which the tick was decided.
+		// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
 		return slices.ContainsFunc(c.history.windows, func(w *MaintenanceWindow) bool {
 			notYetEnded := w.endAcked.IsZero() || w.endAcked.After(at)
 			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) && notYetEnded
@@ -123,7 +126,8 @@ func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
 	if c.history.skewAt(at) > 0 {
 		return true
 	}
-	// If the job forbids overlap, the run of another tick from the same outage may have blocked this tick.
+	// After an outage, docs/schedules.md: "If several starts are due, overlap applies, so by default only the first one
+	// runs."
 	includesTick := func(o outage) bool {
 		return o.from.Before(at.Add(maxClaimDelay)) && o.to.Add(outageSlack).After(at)
 	}
@@ -138,7 +142,7 @@ func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
 	if slices.ContainsFunc(c.runs, wasClaimedLate) {
 		return true
 	}
-	// The grace period may have expired while no node could decide the tick.
+	// For a missed start, docs/troubleshooting.md: "No node led within misfire_grace"
 	graceEnd := at.Add(grace)
 	return slices.ContainsFunc(c.history.nodeOutages, func(o outage) bool {
 		return o.from.Before(graceEnd) && o.to.Add(outageSlack).After(graceEnd) && o.to.Sub(o.from)+outageSlack >= grace

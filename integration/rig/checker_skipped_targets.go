@@ -31,6 +31,8 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 }
 
 // stoppedAfterFailures reports whether target was not started because enough other targets of its run had failed.
+// docs/rollouts.md: "Once three machines have failed, no further batch starts and the remaining machines become
+// not-started."
 func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool {
 	failures := 0
 	for _, other := range c.Targets[run.ID] {
@@ -45,6 +47,7 @@ func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool 
 
 // checkOverlapSkip checks a target that was skipped because another run of the job was still running on its machine.
 // The target's text must name that run.
+// docs/jobs.md: "runs on the machines that are free, and skips the busy ones"
 func (c *checker) checkOverlapSkip(
 	reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int,
 ) {
@@ -64,6 +67,8 @@ func (c *checker) checkOverlapSkip(
 			continue
 		}
 		executions := c.executions[TargetKey{blockerID, target.Machine}]
+		// For a lost machine, docs/states.md: "By default, no second copy of the command starts on that machine
+		// meanwhile."
 		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) {
 			return
 		}

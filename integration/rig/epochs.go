@@ -112,7 +112,8 @@ func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 }
 
 // decisionMayBeDiscarded reports whether a restore or recovery may have discarded the decision to run or skip the
-// scheduled time tick. If so, it is not a violation that the time has neither a run nor a recorded skip.
+// scheduled time tick.
+// docs/promises.md: "G2 records nothing for the time that a restore skips."
 func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return tick.After(e.captureStart.Add(-epochSlack)) && !tick.After(e.activateAcked)
@@ -129,6 +130,7 @@ func (c *checker) spansEpoch(from, to time.Time) bool {
 // mayBeDiscarded reports whether a restore may have discarded something that happened at the given time. That is the
 // case from the start of the backup until margin after the restore. The margin is for the start of a command, which
 // comes slightly after the cluster has permitted it.
+// docs/recovery.md: "Runs that began after the backup are forgotten"
 func (c *checker) mayBeDiscarded(at time.Time, margin time.Duration) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return e.discardsChanges && !at.Before(e.captureStart) && at.Before(e.activateAcked.Add(margin))
@@ -178,6 +180,7 @@ func (c *checker) checkEpochs() {
 // lockHeldFromEarlierEpoch reports whether the job's lock on the machine was held during run by a command that started
 // before a restore or recovery. It uses the execution logs, because the replicated state may not know that command, or
 // may consider it lost.
+// docs/recovery.md: "Runs that began after the backup are forgotten, and reports show no gap. Their commands continue"
 func (c *checker) lockHeldFromEarlierEpoch(job, machine string, run *Run) bool {
 	for key, executions := range c.executions {
 		for _, execution := range executions {

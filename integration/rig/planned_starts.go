@@ -140,6 +140,7 @@ func (c *checker) checkPlannedStarts() {
 			}
 		}
 		wantOutcomes := 1
+		// docs/schedules.md: "spctl jobs planned lists the planned runs, and spctl kill ID cancels one."
 		if p.canceled {
 			wantOutcomes = 0
 		}

@@ -21,6 +21,8 @@ func (c *Cluster) CheckAllAlive() error {
 }
 
 // CheckOnlyNodesRunning returns an error if the cluster has any process other than its nodes and idle standby wrappers.
+// docs/salt.md: "The wrapper waits for commands (sp_wrapper wait, about 10 MB of memory) and exits after 5 idle
+// minutes."
 func (c *Cluster) CheckOnlyNodesRunning() error {
 	nodePIDs := make(map[int]bool)
 	for _, n := range c.Nodes {

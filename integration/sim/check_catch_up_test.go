@@ -64,7 +64,8 @@ func (h *targetHistory) wasGrantedBefore(index uint64) bool {
 }
 
 // checkStartsPerScheduledTime checks that a machine starts the command at most once for a scheduled time, in the
-// scheduled run and its catch-up runs together (G1). Only a retry of the previous start may start it again.
+// scheduled run and its catch-up runs together (G1). The exception is a retry of the previous start.
+// docs/retries.md: "A retry repeats a run on the machines where it failed."
 func (w *world) checkStartsPerScheduledTime(view *fsm.View) {
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()

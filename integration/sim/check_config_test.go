@@ -15,6 +15,8 @@ const configReadDelay = 10 * time.Second
 // checkConfig checks that a leader with outdated files never reverts the configuration. The contents of an earlier
 // revision may become active again only if the leader's files changed during its term, or if all nodes have gone back
 // to those files.
+// docs/changes.md: "Its own files apply once you edit them"
+// docs/changes.md: "To go back to an earlier configuration, put it on all nodes"
 func (w *world) checkConfig(log []*committedEntry) {
 	termStart := map[uint64]time.Time{}
 	var digests []string // file digests of all revisions so far, in order

@@ -22,6 +22,7 @@ func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
 
 // checkAfterSuccess checks that each successful run starts its dependent jobs exactly once, or that a skip records why
 // it did not.
+// docs/concepts.md: "A start is skipped if it isn't allowed at that moment"
 func (w *world) checkAfterSuccess(view *fsm.View) {
 	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
@@ -72,6 +73,8 @@ func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
 
 // retriesRunWithFailedCatchUp reports whether r retries a scheduled run, and a catch-up run of that run had failed when
 // r ended. The dependent jobs may then wait for the machines of the catch-up run.
+// For a catch-up run, fsm/DESIGN.md: "If it fails on a machine, even before the command starts, it takes over the
+// retries there."
 func retriesRunWithFailedCatchUp(view *fsm.View, r *saltpeter.Run) (found bool) {
 	if r.Cause != saltpeter.CauseRetry {
 		return false

@@ -151,7 +151,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 }
 
 // checkDeferredRunMaintenance checks that cmd, a CatchUp or StartPlanned command of entry, created no run under
-// maintenance. A pause blocks only catch-up runs.
+// maintenance. A pause blocks catch-up runs. For a planned start, docs/schedules.md: "A pause doesn't prevent it."
 func (w *world) checkDeferredRunMaintenance(model *windowModel, entry *committedEntry, cmd fsm.Command, millis int64) {
 	isCatchUp := cmd.Code() == fsm.CodeCatchUp
 	for _, run := range entry.deferredRuns {
@@ -181,7 +181,8 @@ func (w *world) checkLaunchMaintenance(
 	usesResources := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool {
 		return j.name == jobName && len(j.uses) > 0
 	})
-	// A run that waited for its first resource slot must not begin during maintenance either.
+	// docs/stopping.md: "A run that has already begun still goes on to its remaining batches"
+	// A run that waited for its first resource slot has not begun.
 	win := model.findForJob(jobName, false, entry.envelopes[i].Millis)
 	batch, isLaunchBatch := entry.cmds[i].(*fsm.LaunchBatch)
 	if usesResources && win != nil && (!isLaunchBatch || batch.Batch == 0) {

@@ -39,6 +39,7 @@ func (w *world) checkPlannedStarts(log []*committedEntry, view *fsm.View) {
 		case len(runIDs) == 0 && skips == 1 && stored.State == saltpeter.StartSkipped && !wasCanceled:
 			w.history.countEvent(eventPlannedSkipped)
 		case len(runIDs) == 0 && skips == 0 && stored.State == saltpeter.StartCanceled && wasCanceled:
+			// docs/schedules.md: "spctl jobs planned lists the planned runs, and spctl kill ID cancels one."
 			w.history.countEvent(eventPlannedCanceled)
 		default:
 			w.history.failf("G2", "planned start %s has the runs %v, %d skips and the state %q; canceled: %t",

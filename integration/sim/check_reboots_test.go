@@ -101,6 +101,8 @@ func (w *world) checkReboots(log []*committedEntry) {
 // checkStep checks that the step was allowed to run after those in turn.last.
 func (turn *rebootTurn) checkStep(step *execution) {
 	switch {
+	// For an orphaned step, docs/promises.md: "The next wrapper on that machine reports that they may still be
+	// running."
 	case step.endedBy == "" && !step.orphaned:
 		turn.failf("its %s still runs", step.step)
 	case step.step != stepReboot:
@@ -118,6 +120,8 @@ func (turn *rebootTurn) checkResult() {
 	switch {
 	case isOK && !turn.isBackBy(turn.end.at):
 		turn.failf("it had not booted and passed its check")
+	// docs/rollouts.md: "A machine isn't rebooted if it was killed, lost or put under maintenance before its reboot
+	// began, or if the job was removed. It doesn't count as ok then."
 	case !isOK && turn.w.plan.onlyNodesFail && !strings.Contains(result.Text, lastMaintenanceReason):
 		turn.failf("the machine is healthy")
 	case saysRebooted && !turn.hasBootedBy(turn.end.at):
@@ -146,7 +150,9 @@ func (turn *rebootTurn) checkRebootTimeout(log []*committedEntry) {
 }
 
 // checkBatchSize checks that the turn's reboot left at most a batch of machines down or unchecked. A machine that an
-// earlier run has given up on doesn't count.
+// earlier run has given up on counts toward stop_after_failures instead.
+// docs/rollouts.md: "Each later run begins with the machines whose turn has failed, and counts them as failures while
+// they are down."
 func (turn *rebootTurn) checkBatchSize(all []*rebootTurn) {
 	own := turn.last[stepReboot]
 	if own == nil {

@@ -19,8 +19,9 @@ type resource struct {
 // usesResource reports whether the job's commands occupy a slot of the named resource. Every job uses the resource "*".
 func (j testJob) usesResource(name string) bool { return name == "*" || slices.Contains(j.uses, name) }
 
-// checkResourceLimits checks that no more commands run at once than a resource has slots. A command stops counting when
-// its machine is assumed lost.
+// checkResourceLimits checks that no more commands run at once than a resource has slots.
+// docs/jobs.md: "If a machine stops answering, its slots are freed. Its command may still be running, so the limit can
+// then be exceeded."
 func (w *world) checkResourceLimits() {
 	histories := w.historiesByTarget()
 	w.executions.mu.Lock()
@@ -86,6 +87,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			if second := max(run.Tick, run.PlannedFor); second != 0 {
 				due = time.Unix(second, 0)
 			}
+			// With "overlap: replace", docs/jobs.md: "kills the previous command on its machines, and then runs"
 			if strings.HasPrefix(run.KilledBy, killedByNextStartPrefix) {
 				w.history.countEvent("replaced")
 				replacement, ok := view.RunByID(strings.TrimPrefix(run.KilledBy, killedByNextStartPrefix))
@@ -95,16 +97,23 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			}
 			if run.State == saltpeter.RunNoTargets && run.Counts.Total() == 0 {
 				w.history.countEvent("needless")
+				// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
+				// docs/stopping.md: "A paused job starts neither on schedule nor after another job."
+				// docs/stopping.md: "Maintenance of a machine makes every job leave that machine out."
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
 					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
 				// A new leader may accept a start just before it applies a deletion that was waiting for it.
+				// For a deleted job, docs/stopping.md: "no further batch or retry starts"
 				jobRemoved := configEdited &&
 					(run.EndReason == saltpeter.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
+				// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is
+				// lost"
 				behindLost := slices.Contains(j.extraYAML, "number_of_targets: 1") && followsLostCommand(view, run)
 				if !blocked && !jobRemoved && !behindLost {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}
+			// docs/jobs.md: "A machine that misses this deadline fails, and isn't retried"
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
 				early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis))
@@ -161,8 +170,10 @@ func followsLostCommand(view *fsm.View, run *saltpeter.Run) (found bool) {
 
 // splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
 // and its own if the job uses resources.
+// docs/rollouts.md: "The wait doesn't count toward the job's timeout or start_within."
 //
 // A run from before Rules5 waits after each launch even if it uses resources, so every earlier launch counts.
+// fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
 func (p *plan) splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target, isBeforeRules5 bool) int {
 	_, limitsAllJobs := p.resources["*"]
 	if (len(j.uses) == 0 && !limitsAllJobs) || isBeforeRules5 {
@@ -176,6 +187,7 @@ func (p *plan) splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpete
 
 // checkAfterFailure checks that each failed run starts the jobs that name it in after_failure exactly once, unless the
 // run is retried.
+// docs/concepts.md: "The start has failed only if db-2 still fails in the last retry."
 func (w *world) checkAfterFailure(view *fsm.View) {
 	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
@@ -189,6 +201,9 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			if starts > 0 {
 				w.history.countEvent("after-failure")
 			}
+			// A run that is ok now may have been failed for a while.
+			// docs/states.md: "A machine counts as failed if it is lost"
+			// docs/states.md: "If the machine comes back, its real result replaces it."
 			succeeded := func() bool { return run.State == saltpeter.RunOK && !hasCorrectedResult(view, run) }
 			unexpectedStart := starts == 1 && (succeeded() || run.TriedAgain())
 			if starts > 1 || unexpectedStart {

@@ -40,6 +40,7 @@ func (w *world) checkRetries(view *fsm.View) {
 		if len(retries) > 1 {
 			w.history.failf("retry", "%s was tried again %d times", run.ID, len(retries))
 		}
+		// For a deleted job, docs/stopping.md: "no further batch or retry starts"
 		status, active := view.Job(run.Job)
 		if !active || configEdited {
 			return true
@@ -53,7 +54,11 @@ func (w *world) checkRetries(view *fsm.View) {
 		if attempt != nil {
 			number = attempt.Number
 		}
+		// For a lost machine, docs/retries.md: "It isn't retried, because its command may still be running."
 		failed := (run.State == saltpeter.RunFailed && len(confirmed) > 0) || run.State == saltpeter.RunLaunchFailed
+		// docs/retries.md: "The next scheduled run cancels a waiting retry"
+		// docs/retries.md: "A retry is canceled if you kill the run, or if it is due during a pause or the job's
+		// maintenance."
 		noRetryRecorded := attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)
 		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && noRetryRecorded {
 			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v",
@@ -90,14 +95,16 @@ func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []stri
 func (w *world) checkRetryMachines(
 	view *fsm.View, r, retry *saltpeter.Run, confirmed, assumed []string, retryLost bool,
 ) {
+	// docs/retries.md: "A run that found no Salt master is retried too."
 	if r.State == saltpeter.RunLaunchFailed {
 		return
 	}
-	// With number_of_targets, a retry picks other machines instead of the failed ones.
+	// docs/retries.md: "With number_of_targets, a retry picks another machine if there is one."
 	retried := slices.Concat(retry.Machines, retry.Attempt.Instead)
 	for _, m := range retried {
 		t, _ := view.FindTarget(r.Num, m)
-		// The target was lost, and then its machine turned out to have rebooted, which ended the command.
+		// docs/retries.md: "If it comes back rebooted, it has failed, and is retried. To retry lost machines anyway,
+		// write retry: {lost: true}."
 		restarted := t.Replaced && t.State == saltpeter.Failed
 		retryableLoss := (retryLost || restarted) && slices.Contains(assumed, m)
 		if !slices.Contains(confirmed, m) && !retryableLoss {
@@ -105,6 +112,7 @@ func (w *world) checkRetryMachines(
 		}
 	}
 	for _, m := range confirmed {
+		// fsm/DESIGN.md: "A retry leaves out the machines on which a newer start has run."
 		if !slices.Contains(retried, m) && !hasRunBetween(view, r, retry, m) {
 			w.history.failf("retry", "%s leaves out %s, where %s failed", retry.ID, m, r.ID)
 		}

@@ -129,6 +129,7 @@ func (w *world) checkLocks() {
 	// last holds the latest command of each job on each machine. Its keys have the job name in place of the run ID.
 	last := map[targetKey]*execution{}
 	for _, exec := range w.executions.execs {
+		// docs/jobs.md: "With allow_overlap, nothing is locked"
 		if !forbidsOverlap[exec.spec.Job] {
 			continue
 		}
@@ -170,6 +171,7 @@ func (w *world) checkResults() {
 			recorded.State.IsSkipped():
 			fail("it was executed")
 		case recorded.State == saltpeter.Lost:
+			// docs/states.md: "After the grant, the command may still be running, so the result lost is only assumed."
 			if !exec.orphaned && exec.endedBy != "power" {
 				fail("its wrapper lives and has received everything")
 			}
@@ -186,8 +188,9 @@ func (w *world) checkResults() {
 	}
 }
 
-// endedByReboot reports whether the recorded result is that the command ended because its machine rebooted. Anything
-// that the wrapper had not sent by then is lost.
+// endedByReboot reports whether the recorded result is that the command ended because its machine rebooted.
+// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137, and keeps the output that had
+// arrived."
 func endedByReboot(t *saltpeter.Target) bool {
 	return t.Text == "the machine was restarted while the command ran"
 }
@@ -217,6 +220,7 @@ func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target,
 }
 
 // checkOutput compares the output stored on n with what each command wrote, allowing for truncated ranges (G3).
+// docs/promises.md: "Output above the limit is counted."
 func (w *world) checkOutput(n *node) {
 	executions := w.executionsByTarget()
 	store := n.proc.Load().state.Output()
@@ -282,6 +286,8 @@ func (w *world) compareOutput(target *targetHistory, exec *execution, frames []o
 		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d",
 			target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
 	}
+	// A wrapper that never finished may have had output that was not acknowledged.
+	// docs/promises.md: "Acknowledged output is never lost"
 	complete := target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest)
 	if complete && pos != len(exec.output) {
 		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d",
@@ -319,8 +325,11 @@ func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
 			if received.sig != syscall.SIGTERM && received.sig != syscall.SIGKILL {
 				w.history.failf("G8", "%s on %s got %s", exec.run, exec.machine, received.sig)
 			}
+			// docs/jobs.md: "after this time, the command is killed and gets the exit code 124"
 			timedOut := exec.spec.Timeout > 0 && received.at.Sub(exec.startedAt) >= exec.spec.Timeout
+			// docs/stopping.md: "A kill sends SIGTERM to the command and its descendants"
 			killed := target != nil && !kills[target.ref.Run].IsZero() && !kills[target.ref.Run].After(received.at)
+			// With "overlap: replace", docs/jobs.md: "kills the previous command on its machines, and then runs"
 			replaced := target != nil && !target.replacedAt.IsZero() && !target.replacedAt.After(received.at)
 			if !timedOut && !killed && !replaced {
 				w.history.failf("G8", "%s on %s got %s at %s without a timeout or a kill",

@@ -58,12 +58,14 @@ func (w *world) checkSilence(log []*committedEntry) {
 				for _, end := range c.Ends {
 					ref := saltpeter.TargetRef{Run: c.Run, Target: end.Target}
 					target, _ := w.commits.targetHistory(ref)
+					// For a deleted job, docs/stopping.md: "no further batch or retry starts"
 					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
+					// docs/jobs.md: "A machine that misses this deadline fails, and isn't retried"
 					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
 					// docs/salt.md: "The minion checks the targets again at each start". Its answer is no silence.
 					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors")
-					// A lost target has already been silent for long enough. It ends now because its machine
-					// reconnected after a reboot.
+					// A lost target has already been silent for long enough.
+					// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"
 					rebooted := end.From == saltpeter.Lost && end.State != end.From
 					// checkRebootTimeout covers the time limit of a reboot.
 					rebooted = rebooted || end.Step != saltpeter.StepCommand
@@ -88,10 +90,11 @@ func (w *world) checkSilenceDuration(
 	lastUpdate map[saltpeter.TargetRef]time.Time,
 ) {
 	minSilence := w.plan.silenceTimeout
+	// docs/configuration.md: "a machine that hasn't answered the ping by then is unreachable"
 	if newState == saltpeter.Unreachable {
 		minSilence = min(minSilence, cmp.Or(w.plan.unreachableAfter, defaultSilenceToPing+defaultPingTimeout))
 	}
-	// The machine rebooted.
+	// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"
 	if newState == saltpeter.Failed {
 		minSilence = saltpeter.GrantTTL(minSilence)
 	}

@@ -25,19 +25,23 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			case strings.Contains(t.Text, "stop_after_failures"):
 				skipped++
 			case t.Replaced, t.State == saltpeter.Killed:
-				// A kill counts as a failure, even if the machine was not launched yet.
+				// docs/states.md: "A machine counts as failed if it is lost"
+				// docs/stopping.md: "Machines that you kill with -m, or in a job with reboot, count as failed."
+				// That includes a machine that was not launched yet.
 				maybeFailed++
 			case t.State == saltpeter.NotStarted && t.LaunchedMillis == 0 && r.Cause == saltpeter.CauseRetry:
 				// A retry fails on all machines at once on which another run is active.
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && t.LaunchedMillis == 0 && def.Reboot != nil &&
 				hasFailedEarlierTurn(view, r, t.Machine):
-				// An earlier rollout may have left it down.
+				// docs/rollouts.md: "Each later run begins with the machines whose turn has failed, and counts them as
+				// failures while they are down."
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
 				// The run ignores this machine.
 			case t.State == saltpeter.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
-				// Another job's reboot began before this command could, so it says nothing about the command.
+				// docs/rollouts.md: "A machine doesn't count if it was down when the run began, or another job is
+				// rebooting it."
 			case t.State != saltpeter.OK && !t.State.IsSkipped() && t.LaunchedMillis != 0:
 				failed++
 			}
@@ -78,6 +82,7 @@ func (w *world) checkOverlapSkips(view *fsm.View) {
 			continue
 		}
 		def, ok := view.Definition(r.Digest)
+		// For allow_overlap, docs/jobs.md: "lets runs overlap freely"
 		if !ok || def.AllowOverlap {
 			continue
 		}
@@ -92,7 +97,8 @@ func (w *world) checkOverlapSkips(view *fsm.View) {
 			case before.isActive() && after.isActive():
 				activeRun = other.run
 			case before.isActive() || after.isActive() || before.assumed || after.assumed:
-				// The other target began or ended in the same entry, or its command may still be running.
+				// The other target began or ended in the same entry, or it is lost.
+				// docs/states.md: "By default, no second copy of the command starts on that machine meanwhile."
 				possiblyActiveRun = other.run
 			}
 		}

@@ -204,7 +204,11 @@ func (w *world) checkResultOfMember(run *roleRun, target *targetHistory, hasRun 
 	}
 }
 
-// checkCommandsWithoutWrapper checks G1, G3 and G4 for the commands that Salt has run itself.
+// checkCommandsWithoutWrapper checks G1, G3 and G4 for the commands that Salt has run itself. It doesn't compare a
+// result that is lost, killed or timed out.
+// docs/salt.md: "Output arrives only at the end. It is lost on a timeout"
+// docs/salt.md: "If it is off, it ends as lost"
+// docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s."
 func (w *world) checkCommandsWithoutWrapper(n *node) {
 	w.salt.mu.Lock()
 	defer w.salt.mu.Unlock()

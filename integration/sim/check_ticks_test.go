@@ -44,6 +44,7 @@ type schedulePeriod struct {
 	// startTick is the second in which the period began. Only later ticks belong to the period.
 	startTick int64
 	// optionalUntil is the last tick that may lack a run or a skip, because the revision was still being committed.
+	// docs/changes.md: "Changes in /etc/saltpeter go live within seconds"
 	optionalUntil int64
 	// lastTick is the last tick of the period. It is set only if ended is true.
 	lastTick int64
@@ -281,6 +282,7 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				}
 				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond -
 					time.Duration(max(claim.Tick, claim.Last))*time.Second
+				// docs/schedules.md: "Older starts are reported as missed, and aren't made up."
 				if j := defs[claim.Digest]; j != nil && age < graceOfTick(j, max(claim.Tick, claim.Last)) {
 					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
 						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)

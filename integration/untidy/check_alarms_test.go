@@ -18,6 +18,7 @@ func (j *jobChecker) checkAlarms(channel string) {
 			since = previous.at
 		}
 		// An update is about what still fails. Other messages also report failures that have ended in the meantime.
+		// fsm/DESIGN.md: "A problem that has ended stays until that is reported"
 		during := period{since, m.at}
 		if m.Update {
 			during.from = m.at
@@ -44,11 +45,16 @@ func (j *jobChecker) checkAlarms(channel string) {
 func (j *jobChecker) isRepeat(previous, m *message) bool {
 	machines := slices.Sorted(slices.Values(m.FailedOn))
 	isSame := len(machines) > 0 && slices.Equal(machines, slices.Sorted(slices.Values(previous.FailedOn)))
+	// docs/notifications.md: "If only some problems end, the channels get an update that names the machines that still
+	// fail."
+	// docs/notifications.md: "it counts as unsteady, and you get only summaries"
 	if !isSame || m.NotStarted > 0 || m.Update || m.Unsteady || previous.Unsteady {
 		return false
 	}
 	between := period{previous.at, m.at}
+	// docs/stopping.md: "When the mark expires or is removed, the problems that are still open are reported again."
 	isMarkEnd := func(mark *period) bool { return between.contains(mark.to) }
+	// For a suspended failure, docs/notifications.md: "it is set aside, and reported again after the maintenance"
 	isWindowEnd := func(w *window) bool { return j.deadline(w.to) >= m.at && between.contains(w.to) }
 	if slices.ContainsFunc(j.actions, between.contains) || slices.ContainsFunc(j.marks, isMarkEnd) ||
 		slices.ContainsFunc(j.windows, isWindowEnd) {
@@ -159,6 +165,8 @@ func (j *jobChecker) checkNotifyAfter(m *message, s *start) {
 		}
 	}
 	streak := period{since, m.at}
+	// An outage can add missed starts.
+	// docs/notifications.md: "The notification then waits until three starts in a row have failed or been missed."
 	if m.Update || since < j.checkedFrom || slices.ContainsFunc(j.outages, streak.overlaps) {
 		return
 	}
@@ -176,6 +184,8 @@ func (j *jobChecker) checkNotifyAfter(m *message, s *start) {
 
 // checkHang checks a message which says that the run a blocks its job.
 func (j *jobChecker) checkHang(m *message, a *attempt) {
+	// For a lost machine, docs/channels.md: "a start was missed or blocked, or a run hangs"
+	// After a restore, docs/recovery.md: "You get a message that those commands are lost"
 	if a.hasOutcome(lost) || a.hasOutcome(interrupted) || !strings.Contains(m.Title, "blocked") {
 		return
 	}
@@ -208,6 +218,7 @@ func (j *jobChecker) mayHang(a *attempt) bool {
 
 // usualDurationBefore returns a lower limit for the longest of the runs before t that count as usual. The longest
 // may not count, unless it was the job's first, and no other ended before it.
+// docs/notifications.md: "One unusually long run doesn't count."
 func (j *jobChecker) usualDurationBefore(t instant) (usual time.Duration) {
 	var longest time.Duration
 	for _, s := range j.starts {

@@ -28,6 +28,8 @@ func (j *jobChecker) checkAnswer(a *answer) {
 	}
 
 	for _, p := range j.certainProblems() {
+		// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has left
+		// the job, or when you remove the job."
 		isOpen := j.deadline(p.from) < a.at && a.at < p.to && !j.wasRemovedDuring(period{p.from, a.at})
 		isListed := p.machine == wholeJob || slices.Contains(a.failsOn, p.machine)
 		if isOpen && !(isFailing && isListed) {

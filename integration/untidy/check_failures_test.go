@@ -44,6 +44,7 @@ func (s *start) resultsAt(t instant) map[string]result {
 type tally struct{ ok, off, failed int }
 
 // isSuccess applies the keys success and unreachable.
+// docs/states.md: "Every machine must succeed, unless the job sets success or unreachable."
 func (c tally) isSuccess(keys *jobKeys) bool {
 	counted := c.ok + c.off + c.failed
 	if c.off*100 <= keys.unreachablePercent*counted {
@@ -79,6 +80,7 @@ func (s *start) mayBeSuccess(t instant, isExcused func(result) bool) bool {
 			return count.isSuccess(&a.keys)
 		}
 		// Other machines have stood in for the failed ones, so only as many count as in the first run.
+		// docs/retries.md: "With number_of_targets, a retry picks another machine if there is one."
 		places := 0
 		for _, r := range s.resultsAt(s.first().ended) {
 			if !r.outcome.isSkip() {
@@ -123,6 +125,7 @@ func (s *start) hasCommandFailedOn(machine string) bool {
 }
 
 // mayEndAt returns the earliest time at which the failure r of start s may have ended, or have been suspended.
+// docs/notifications.md: "Once a full start has skipped that machine, its failure is suspended"
 func (j *jobChecker) mayEndAt(s *start, r result) instant {
 	end := j.mayEndForGoodAt(s, r)
 	for _, other := range j.starts[s.index:] {
@@ -140,8 +143,11 @@ func (j *jobChecker) mayEndAt(s *start, r result) instant {
 }
 
 // mayEndForGoodAt returns the earliest time at which the failure r of start s may have ended.
+// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has left the
+// job"
 func (j *jobChecker) mayEndForGoodAt(s *start, r result) instant {
 	end := never
+	// docs/notifications.md: "With number_of_targets, all failures count as one problem."
 	picksMachines := s.first().keys.numberOfTargets > 0
 	isAnyMachine := picksMachines || r.machine == wholeJob
 	for _, other := range j.starts[s.index:] {
@@ -178,6 +184,8 @@ func (j *jobChecker) mayEndForGoodAt(s *start, r result) instant {
 
 // fullStartMayEndAt returns the earliest time at which a newer full start may end the failure r without a success on
 // its machine.
+// docs/notifications.md: "If the job allows some failures, as with success: 90%, its next successful full start ends
+// them all."
 func (j *jobChecker) fullStartMayEndAt(full *start, r result, isAnyMachine bool) instant {
 	for _, a := range full.attempts {
 		if a.matchedAt != never && r.machine != wholeJob && !slices.Contains(a.keys.targets, r.machine) {
@@ -238,6 +246,7 @@ func (j *jobChecker) momentsOfChange(s *start) (moments []instant) {
 }
 
 // hasNewerSuccess reports whether a start after s had succeeded on the machine by t.
+// docs/states.md: "A later success on a machine repairs the failure there."
 func (j *jobChecker) hasNewerSuccess(s *start, machine string, t instant) bool {
 	isAnyMachine := machine == wholeJob || s.first().keys.numberOfTargets > 0
 	for _, other := range j.starts[s.index+1:] {
@@ -260,6 +269,7 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 		return nil
 	}
 	byMachine := s.resultsAt(t)
+	// For a catch-up run, docs/retries.md: "You aren't notified if a machine stays off."
 	mayIgnoreOff := s.cause == "catch-up" || j.mayIgnoreOff(s, t)
 	for _, machine := range slices.Sorted(maps.Keys(byMachine)) {
 		r := byMachine[machine]
@@ -283,6 +293,7 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 }
 
 // mayIgnoreOff reports whether the machines that were off in s may be within the share that the job ignores at t.
+// docs/states.md: "With unreachable: 2%, up to 2% of the machines may be down."
 func (j *jobChecker) mayIgnoreOff(s *start, t instant) bool {
 	offCount, counted := 0, 0
 	for _, r := range s.resultsAt(t) {
@@ -312,6 +323,7 @@ func (j *jobChecker) removalAfter(t instant) instant {
 }
 
 // decidedBy returns the time by which the start is certainly over: its last run has ended, and no retry can be waiting.
+// docs/concepts.md: "The start has failed only if db-2 still fails in the last retry."
 func (j *jobChecker) decidedBy(s *start) instant {
 	last := s.last()
 	hasRetriesLeft := func(keys *jobKeys) bool { return keys.retries >= len(s.attempts) }
@@ -342,6 +354,7 @@ func (j *jobChecker) decidedBy(s *start) instant {
 }
 
 // isPastNotifyAfter reports whether the machine, or the job, has certainly failed often enough in a row with start s.
+// docs/notifications.md: "The notification then waits until three starts in a row have failed or been missed."
 func (j *jobChecker) isPastNotifyAfter(s *start, machine string, t instant) bool {
 	needed := s.first().keys.notifyAfter
 	j.anyKeys(period{s.first().began, j.deadline(t)}, func(keys *jobKeys) bool {
@@ -381,6 +394,8 @@ func (j *jobChecker) isPastNotifyAfter(s *start, machine string, t instant) bool
 }
 
 // certainlyEndsAt returns the time by which a failure on the machine in start s has certainly ended.
+// docs/states.md: "Only a run with the default parameters repairs a scheduled start."
+// docs/notifications.md: "Updates and recoveries wait for any retry."
 func (j *jobChecker) certainlyEndsAt(s *start, r result) instant {
 	for _, other := range j.starts[s.index+1:] {
 		if other.hasParameters {
@@ -410,6 +425,7 @@ func (j *jobChecker) mayFailDuring(machine string, p period) bool {
 
 // longestRunBefore returns an upper limit for the longest of the runs before t that count as usual. After a first
 // success, one run that took far longer than all others is not usual, whether or not it was reported.
+// docs/notifications.md: "One unusually long run doesn't count."
 func (j *jobChecker) longestRunBefore(t instant) time.Duration {
 	var longest, second, outlier time.Duration
 	firstSuccess := never

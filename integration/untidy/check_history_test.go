@@ -138,6 +138,8 @@ func (o outcome) isFailure() bool {
 	return slices.Contains([]outcome{failed, off, lost, notStarted, spared}, o)
 }
 
+// isSkip reports whether the run left the machine out.
+// docs/states.md: "A machine counts as neither ok nor failed if its state is maintenance, overlap or unmatched."
 func (o outcome) isSkip() bool { return o == busy || o == inMaintenance || o == notTargeted }
 
 // message is one entry of "changes" in the body that a webhook received.
@@ -173,6 +175,8 @@ func (s *start) needsDefaults() bool {
 }
 
 // mayBeFull also accepts a start that names as many machines as the job needs.
+// docs/concepts.md: "A full start runs the job on all of its machines. spctl start backup -m db-1 is not a full start,
+// unless the job has number_of_targets: 1."
 func (s *start) mayBeFull() bool {
 	keys := &s.first().keys
 	if keys.numberOfTargets > 0 && len(s.named) >= keys.numberOfTargets {

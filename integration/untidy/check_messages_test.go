@@ -68,6 +68,7 @@ func findViolations(h *history) (violations []violation) {
 
 func (j *jobChecker) object(broken rule, at instant, format string, args ...any) {
 	isRepeat := slices.ContainsFunc(j.violations, func(v violation) bool { return v.rule == broken })
+	// fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
 	if at >= j.checkedFrom && !isRepeat {
 		j.violations = append(j.violations, violation{broken, j.name, at, fmt.Sprintf(format, args...)})
 	}
@@ -95,7 +96,9 @@ func (j *jobChecker) isUnderWindow(p period) bool {
 
 // holds returns the periods during which maintenance or a mark may hold the problem back.
 func (j *jobChecker) holds(p *problem) (holds []period) {
-	// A window holds back what arises under it. That includes a newer failure that takes this one's place.
+	// docs/notifications.md: "A problem that begins while its job or machine is under maintenance is reported when the
+	// maintenance ends, if it is still open."
+	// That includes a newer failure that takes this one's place.
 	arisings := []period{{p.arose.from, max(p.arose.to, j.checkedFrom)}} // older rules kept no times
 	for _, s := range j.starts {
 		for _, r := range s.results {
@@ -116,6 +119,8 @@ func (j *jobChecker) holds(p *problem) (holds []period) {
 		}
 	}
 
+	// For a mark, docs/stopping.md: "silence a failure that you know of"
+	// docs/stopping.md: "When the mark expires or is removed, the problems that are still open are reported again."
 	for _, mark := range j.marks {
 		markedAt := max(mark.from, j.checkedFrom) // a mark of older rules covers whatever fails at the upgrade
 		if p.machine == wholeJob || j.mayFailDuring(p.machine, period{markedAt, markedAt}) {
@@ -141,6 +146,7 @@ func (m *message) mentions(p *problem) bool {
 	case p.kind == "blocked" || p.kind == "late": // both are about a run that doesn't end
 		return isBlocked || m.Kind == "late"
 	case p.kind == "failed" && p.machine != wholeJob:
+		// For not_started, docs/channels.md: "The number of machines that a stopped rollout didn't reach"
 		return m.Kind == "failed" && (slices.Contains(m.FailedOn, p.machine) || (p.wasSpared && m.NotStarted > 0))
 	default:
 		return m.Kind == p.kind && !isBlocked
@@ -176,6 +182,7 @@ func (j *jobChecker) wasWrongAtUpgrade(p *problem) bool {
 }
 
 // nextSummaryBy returns when the pause of a job that is unsteady at t ends at the latest. For a steady job, that is t.
+// docs/notifications.md: "you get only summaries. They come at intervals that grow from 15 minutes to 4 hours."
 func (j *jobChecker) nextSummaryBy(t instant) instant {
 	const firstPause, longestPause = 15 * time.Minute, 4 * time.Hour
 	var pause time.Duration
@@ -248,7 +255,9 @@ func (j *jobChecker) checkMentioned(p *problem, channel string, t instant, occas
 	deadline := j.deadline(due)
 
 	// A failure is reported even if it ends before a leader has looked, unless a rule held it back until then.
+	// After maintenance, docs/notifications.md: "is reported when the maintenance ends, if it is still open"
 	mayHaveEnded := p.to <= deadline && (due > t || p.kind != "failed" || t > p.from)
+	// For the key notify, docs/jobs.md: "the channels that are told of the job's problems"
 	lacksChannel := j.anyKeys(period{min(t, p.arose.to), deadline}, func(keys *jobKeys) bool {
 		return keys.since >= t && !slices.Contains(keys.channels, channel)
 	})
@@ -256,6 +265,8 @@ func (j *jobChecker) checkMentioned(p *problem, channel string, t instant, occas
 		return
 	}
 	// A removed job's failures are reported once, unless a rule holds them back. Then they end.
+	// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has left the
+	// job, or when you remove the job."
 	mustBeReported := p.kind == "failed" && t == p.from && due == t && j.keysAt(t).since <= p.arose.to
 	if j.wasRemovedDuring(period{p.arose.from, deadline}) && !mustBeReported {
 		return
@@ -279,11 +290,15 @@ func (j *jobChecker) checkRecoveries(channel string) {
 			continue
 		}
 		for _, p := range j.certainProblems() {
+			// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has
+			// left the job, or when you remove the job."
 			if p.from < m.at && m.at < p.to && !j.wasRemovedDuring(period{p.arose.from, m.at}) {
 				j.object(ruleTrueRecovery, m.at, "%s got %q despite %s", channel, m.Title, p)
 			}
 		}
 		for _, p := range j.suspensions() {
+			// For suspended, docs/channels.md: "the job has not been repaired, but its failing machines are under
+			// maintenance"
 			if p.contains(m.at) && !strings.Contains(m.Title, "suspended") {
 				j.object(ruleSuspended, m.at, "%s got %q despite %s", channel, m.Title, p)
 			}
@@ -310,6 +325,8 @@ func (j *jobChecker) checkRecoverySent(channel string) {
 			continue
 		}
 		deadline := j.deadline(ended)
+		// docs/notifications.md: "The job is steady again after an hour without a new failure or recovery. Only then
+		// are you told that it has recovered."
 		isSummary := func(m message) bool { return m.Unsteady && m.at <= deadline }
 		if slices.ContainsFunc(j.messages, isSummary) {
 			deadline = j.deadline(deadline + time.Hour)

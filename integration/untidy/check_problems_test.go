@@ -43,6 +43,8 @@ func (j *jobChecker) failures() (problems []*problem) {
 			continue
 		}
 		for _, r := range j.certainFailures(s, decided) {
+			// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has
+			// left the job, or when you remove the job."
 			if removed := j.removalAfter(r.at); r.at < removed && removed < s.last().ended {
 				continue // it may have been a problem already, which the removal has ended
 			}
@@ -52,6 +54,7 @@ func (j *jobChecker) failures() (problems []*problem) {
 				wasSpared:    j.wasEverSpared(r.machine),
 				isReportable: j.isPastNotifyAfter(s, r.machine, decided),
 			}
+			// docs/notifications.md: "With number_of_targets, all failures count as one problem."
 			if s.first().keys.numberOfTargets > 0 {
 				p.machine = wholeJob
 			}
@@ -61,8 +64,9 @@ func (j *jobChecker) failures() (problems []*problem) {
 	return problems
 }
 
-// failuresOfUnfinishedRuns finds the failures that are certain although other machines are still running. The first
-// failure of a start may wait a minute for them, and any other an hour longer.
+// failuresOfUnfinishedRuns finds the failures that are certain although other machines are still running.
+// docs/notifications.md: "Once a start can no longer succeed, the message waits at most a minute for the other
+// machines. Further failures of that start follow hourly, or when it ends."
 func (j *jobChecker) failuresOfUnfinishedRuns() (problems []*problem) {
 	for _, s := range j.starts {
 		a := s.last()
@@ -92,6 +96,7 @@ func (j *jobChecker) earlyFailure(s *start, r result, from instant) []*problem {
 	if isTolerable || !isCertain || to <= j.deadline(from) || a.keys.numberOfTargets > 0 {
 		return nil
 	}
+	// docs/notifications.md: "The notification then waits until three starts in a row have failed or been missed."
 	waits := func(keys *jobKeys) bool { return keys.notifyAfter > 1 }
 	return []*problem{{
 		period: period{from, to}, kind: "failed", machine: r.machine, arose: period{s.first().began, from},
@@ -143,6 +148,7 @@ func (j *jobChecker) resumedFailures() (problems []*problem) {
 			}
 		}
 		p.arose.to = p.from
+		// docs/notifications.md: "If a start is due within an hour, the report waits for its result."
 		if every := j.keysAt(p.from).every; every > 0 {
 			if next := p.from.Truncate(every) + every; next-p.from <= time.Hour {
 				p.awaitsStart = []period{{p.from, next + time.Hour}}
@@ -206,6 +212,7 @@ func (j *jobChecker) endOfCertainty(s *start, r result, from instant) instant {
 
 func (j *jobChecker) missedStarts() (problems []*problem) {
 	for _, at := range j.missed {
+		// docs/notifications.md: "The notification then waits until three starts in a row have failed or been missed."
 		p := &problem{
 			period: period{at, never}, kind: "missed", machine: wholeJob, source: "a start without a leader",
 			arose: period{at, at}, isReportable: j.keysAt(at).notifyAfter <= 1,
@@ -220,6 +227,8 @@ func (j *jobChecker) missedStarts() (problems []*problem) {
 				p.to = min(p.to, max(s.first().began, at))
 			}
 		}
+		// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
+		// docs/stopping.md: "A paused job starts neither on schedule nor after another job."
 		if at >= j.checkedFrom && !j.isUnderWindow(p.arose) {
 			problems = append(problems, p)
 		}
@@ -247,6 +256,9 @@ func (j *jobChecker) lateStarts() (problems []*problem) {
 }
 
 // blockedStarts finds three starts in a row that were skipped, wholly or on a machine, behind one long command.
+// It leaves out jobs with finish_within.
+// docs/notifications.md: "Without that key, a run hangs if it has taken twice as long as the job's longest recent run,
+// and has blocked three starts."
 func (j *jobChecker) blockedStarts() (problems []*problem) {
 	for _, s := range j.starts {
 		for _, a := range s.attempts {

@@ -68,7 +68,7 @@ func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 		if !isCertain || paired[s] || j.mayBeUndoneBy(s, due.to) || !j.mustStart(follower, s, due) {
 			continue
 		}
-		// A repair that is itself a full start counts for both.
+		// docs/promises.md: "If one run completes two overlapping starts, they count as one success."
 		isInTime := func(next *start) bool { return due.contains(next.first().began) }
 		if s.isCertainSuccess(due.from) || !slices.ContainsFunc(triggered, isInTime) {
 			j.object(ruleAfterStarts, due.from, "%s has succeeded, but %s did not start", s, follower.name)
@@ -77,6 +77,10 @@ func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 }
 
 // mustStart reports whether nothing can have kept the follower from starting during due, because of start s.
+// docs/stopping.md: "A run that you kill counts as neither ok nor failed"
+// docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or while the
+// previous run is unfinished."
+// docs/stopping.md: "A paused job starts neither on schedule nor after another job."
 func (j *jobChecker) mustStart(follower *jobHistory, s *start, due period) bool {
 	life := period{s.first().began, due.to}
 	followerChecker := jobChecker{history: j.history, jobHistory: follower}
@@ -86,6 +90,7 @@ func (j *jobChecker) mustStart(follower *jobHistory, s *start, due period) bool 
 }
 
 // mayBeCompleteAt reports whether s may be a full start that has succeeded at t, counting its repairs.
+// docs/chains.md: "As soon as backup is no longer failing on any machine, verify starts."
 func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 	if !s.mayBeFull() || s.first().ended > t || s.isRunningAt(t) || s.last().began > t {
 		return false
@@ -104,6 +109,8 @@ func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 }
 
 // hasLeft reports whether a machine of s had left the job by t, while no newer full start had a success anywhere.
+// docs/notifications.md: "A failure ends when the job succeeds on that machine again, when the machine has left the
+// job"
 func (j *jobChecker) hasLeft(s *start, machine string, t instant) bool {
 	supersedes := func(newer *start) bool {
 		return newer.isFull() && newer.first().ended <= t && newer.first().hasOutcome(succeeded)
@@ -131,6 +138,8 @@ func (j *jobChecker) isCertainlyUndoneAt(s *start, t instant) bool {
 }
 
 // mayBeUndoneBy reports whether a partial start after s had begun a command by t that did not succeed.
+// For the jobs that follow s, fsm/DESIGN.md: "While a newer partial start has failed where it had succeeded, they wait
+// for the repair."
 func (j *jobChecker) mayBeUndoneBy(s *start, t instant) bool {
 	for _, newer := range j.starts[s.index+1:] {
 		for a, r := range newer.results {
