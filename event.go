@@ -77,17 +77,17 @@ const (
 	//
 	// A machine that reports its result late gets an event of its own, with [Event.Again] set.
 	EventOutput
-	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] holds the start's ID, and [Event.Since]
-	// holds the planned time.
+	// EventStartPlanned means that a user created a [PlannedStart]. [Event.PlannedStartID] returns its ID, and
+	// [Event.Since] holds the planned time.
 	EventStartPlanned
 	// EventStartDropped means that a [PlannedStart] did not run on some or all of its machines. The fields are:
 	//
-	//   - [Event.Run]: the start's ID
+	//   - [Event.PlannedStartID]: the start's ID
 	//   - [Event.Since]: the planned time
 	//   - [Event.State]: the start's final state
 	//   - [Event.Text]: the reason
 	//   - [Event.Actor]: the user who planned the start
-	//   - [Event.Name]: the user who canceled the start, if any
+	//   - [Event.CanceledBy]: the user who canceled the start, if any
 	//   - [Event.Channels]: the channels to notify
 	EventStartDropped
 	// EventJobSucceeded means that a start of a job with a heartbeat_url has succeeded on all of its machines.
@@ -141,6 +141,9 @@ func (t EventType) String() string {
 }
 
 // Event is one record in the change feed. Its sequence number is the same on every node.
+//
+// Some types of event store other facts in Run, Code, Counted and Name. Read those through the methods, each of which
+// is meaningful only for the events that it names. Give a new fact a field of its own.
 type Event struct {
 	Seq    uint64    `cbor:"1,keyasint"`
 	Millis int64     `cbor:"2,keyasint"`
@@ -151,13 +154,14 @@ type Event struct {
 	Ref    TargetRef `cbor:"7,keyasint,omitzero"` // identifies one machine's part in a run, called a target
 	// Machine is empty if the event is about a whole run.
 	Machine string `cbor:"8,keyasint,omitempty"`
-	Code    int    `cbor:"9,keyasint,omitempty"`  // a machine's exit code
+	Code    int    `cbor:"9,keyasint,omitempty"`  // a machine's exit code; in a run-finished event, 0 if ok, else 1
 	State   string `cbor:"10,keyasint,omitempty"` // name of the target's or run's state
 	Text    string `cbor:"11,keyasint,omitempty"`
 	// OK is the number of targets that succeeded, in a run-finished event.
 	OK int `cbor:"12,keyasint,omitempty"`
 	// Counted is the number of targets that count toward the run's outcome, in a run-finished event. In a
-	// start-dropped event, it is 0 unless the start has run on some machines.
+	// start-dropped event, it is 0 unless the start has run on some machines. In a config-applied event, it counts
+	// jobs.
 	Counted int    `cbor:"13,keyasint,omitempty"`
 	Actor   string `cbor:"14,keyasint,omitempty"`
 	// Again is true if the machine's real result replaced a result that the leader had assumed.
@@ -175,8 +179,7 @@ type Event struct {
 	Channels []string `cbor:"20,keyasint,omitempty"`
 	// Since is the time when an alert began, or the time of a planned start, in Unix milliseconds.
 	Since int64 `cbor:"21,keyasint,omitempty"`
-	// Name says what an alert is about, if that is neither a job nor the whole cluster. [EventStartDropped] uses the
-	// field for a user's name.
+	// Name says what an alert is about, if that is neither a job nor the whole cluster.
 	Name string `cbor:"22,keyasint,omitempty"`
 	// Success is [SuccessDecidedLater] in a run-finished event. In events from older versions, it is empty, or says
 	// with "yes" or "no" whether the job counts as successful after the run.
@@ -186,6 +189,25 @@ type Event struct {
 	// Report holds the details of an alert about a job, or of a reminder. It is nil in events from older versions.
 	Report *ProblemReport `cbor:"25,keyasint,omitempty"`
 }
+
+// DueSecond returns the Unix time at which a start was due, for [EventSkipped] and for an alert about a late or missed
+// start. If the event covers several starts, it returns the time of the first.
+func (e *Event) DueSecond() int64 { return int64(e.Code) }
+
+// MissedStarts returns the number of starts that an alert about missed starts covers.
+func (e *Event) MissedStarts() int { return e.Counted }
+
+// FailureStreak returns the number of consecutive failures in an alert about a failed job, or 0 if it is unknown.
+func (e *Event) FailureStreak() int { return e.Code }
+
+// BlockingRunID returns the ID of the earlier run that caused an [EventOverlap].
+func (e *Event) BlockingRunID() string { return e.Run }
+
+// PlannedStartID returns the ID of the [PlannedStart] in an [EventStartPlanned] or [EventStartDropped].
+func (e *Event) PlannedStartID() string { return e.Run }
+
+// CanceledBy returns the user who canceled the start in an [EventStartDropped], or "" if no user did.
+func (e *Event) CanceledBy() string { return e.Name }
 
 // FeedReader holds the position and status of one reader of the change feed. A reader delivers events to a destination
 // such as a search server. This record is replicated, so a new leader continues from the same position.

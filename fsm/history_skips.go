@@ -71,7 +71,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 			Group: j.Group,
 			State: skip.Reason.String(),
 			Text:  skip.Detail,
-			Code:  int(skip.First), // in this event, Code is the Unix time of the first skipped start
+			Code:  int(skip.First), // see Event.DueSecond
 		})
 	}
 }

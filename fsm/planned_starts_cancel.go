@@ -35,7 +35,7 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 	case saltpeter.StartPlanned:
 		user := sanitizeEventText(cmp.Or(a.env.Actor, "somebody"))
 		event := a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+user)
-		event.Name = user // event.Actor is the user who planned the start
+		event.Name = user // see Event.CanceledBy; event.Actor is the user who planned the start
 		a.emitEvent(event)
 	}
 	return Done{}

@@ -69,7 +69,7 @@ func (j *job) newAlertEvent(news, others []*problem, report saltpeter.ProblemRep
 		return e
 	}
 
-	// For a failure, Code is the number of failures in a row. "2 of 10 machines" is true only of a single start.
+	// For a failure, Code stores Event.FailureStreak. "2 of 10 machines" is true only of a single start.
 	e.Code = max(newest.Streak, j.FailureStreak)
 	isFromOtherRun := func(p *problem) bool { return p.Run != newest.Run }
 	if slices.ContainsFunc(news, isFromOtherRun) || slices.ContainsFunc(others, isFromOtherRun) {

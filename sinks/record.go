@@ -45,7 +45,7 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	case saltpeter.EventMachineStarted:
 		_, err = fmt.Fprintf(w, "###### Starting %s on %s at %s ################\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventOverlap:
-		_, err = fmt.Fprintf(w, "###### Overlap detected on %s at %s ################\n", e.Run, timestamp)
+		_, err = fmt.Fprintf(w, "###### Overlap detected on %s at %s ################\n", e.BlockingRunID(), timestamp)
 	case saltpeter.EventNoTargets:
 		_, err = fmt.Fprintf(w, "!!!!!! No targets matched for %s !!!!!!\n", e.Run)
 	case saltpeter.EventLauncherError:
@@ -63,14 +63,16 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 			_, err = fmt.Fprintf(w, "###### Finished %s at %s ################\n", e.Run, timestamp)
 		}
 	case gapEvent:
-		droppedCount := e.Code
 		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n",
-			droppedCount, timestamp)
+			droppedEventCount(e), timestamp)
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		err = r.writeResult(ctx, w, e, timestamp)
 	}
 	return err
 }
+
+// droppedEventCount returns the number of events that a gapEvent stands for.
+func droppedEventCount(gap *saltpeter.Event) int { return gap.Code }
 
 func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {
 	_, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n",

@@ -342,9 +342,9 @@ func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 			action.Person = e.Actor
 			action.Verb = "planned a start of"
 			action.Note = e.Text
-		case e.Type == saltpeter.EventStartDropped && e.Name != "": // Name is the user who canceled the start
+		case e.Type == saltpeter.EventStartDropped && e.CanceledBy() != "":
 			action.Kind = api.ActionKill
-			action.Person = e.Name
+			action.Person = e.CanceledBy()
 			action.Verb = "canceled a planned start of"
 		case e.Type == saltpeter.EventStartDropped && e.State == saltpeter.StartSkipped:
 			action.Kind = api.ActionStart
@@ -354,8 +354,8 @@ func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 		default:
 			continue
 		}
-		if _, isStillStored := c.view.PlannedStart(e.Run); isStillStored {
-			action.Run = e.Run
+		if _, isStillStored := c.view.PlannedStart(e.PlannedStartID()); isStillStored {
+			action.Run = e.PlannedStartID()
 		}
 		c.add(action, e.Group)
 	}

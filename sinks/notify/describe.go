@@ -166,7 +166,7 @@ func (c *Composer) describeSkippedMachines(run string) string {
 }
 
 func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
-	due := time.Unix(int64(e.Code), 0) // in this kind of alert, Code holds the run's due time
+	due := time.Unix(e.DueSecond(), 0)
 	c.Command = plain.SpctlCommand("why", e.Job)
 	if e.Text != "" { // the run has finished by now
 		c.Title = e.Job + " " + c.Reason
@@ -178,11 +178,10 @@ func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
 }
 
 func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
-	firstMissedTime, missedCount := int64(e.Code), e.Counted
-	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(firstMissedTime))
+	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(e.DueSecond()))
 	c.Command = plain.SpctlCommand("why", e.Job)
-	if missedCount > 1 {
-		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(missedCount-1, "time"))
+	if e.MissedStarts() > 1 {
+		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(e.MissedStarts()-1, "time"))
 	}
 	switch e.Text {
 	case saltpeter.SkipNoLauncher.String():

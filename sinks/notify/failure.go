@@ -53,8 +53,8 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 		change.FailedOn = append(change.FailedOn, failures[i].Machine)
 	}
 	change.Title = change.failureTitle(e.Report != nil && e.Report.Update)
-	if failuresInARow := e.Code; failuresInARow > 1 {
-		change.Title += fmt.Sprintf(" (%d times in a row)", failuresInARow)
+	if e.FailureStreak() > 1 {
+		change.Title += fmt.Sprintf(" (%d times in a row)", e.FailureStreak())
 	}
 
 	if len(failures) == 0 {
