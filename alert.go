@@ -105,5 +105,9 @@ const (
 	ChannelAlertmanager = "alertmanager"
 )
 
+// AcceptsOutput reports whether the channel can receive job output. The state machine calls it, so the answer for a
+// released kind must never change.
+func (c *Channel) AcceptsOutput() bool { return c.Kind != ChannelAlertmanager }
+
 // ChannelWords lists the variables that a webhook's body template can use, such as $title.
 var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}

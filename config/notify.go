@@ -106,7 +106,7 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	r.job.NotifyOutput = r.readChannelNames(f, s.Channels)
 	for i := range s.Channels {
 		c := &s.Channels[i]
-		if c.Kind == saltpeter.ChannelAlertmanager && slices.Contains(r.job.NotifyOutput, c.Name) {
+		if !c.AcceptsOutput() && slices.Contains(r.job.NotifyOutput, c.Name) {
 			r.reportError(f, "use an email or webhook channel",
 				"%s is an Alertmanager, which only takes alerts", c.Name)
 		}

@@ -75,8 +75,7 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 		a.s.addFeedReader(name, a.env.Millis)
 
 		// A channel that delivers job output has a second reader. emitOutputEvent adds it, so only keep it here.
-		canDeliverOutput := channel.Kind != saltpeter.ChannelAlertmanager
-		keep[saltpeter.OutputReaderOfChannel(channel.Name)] = canDeliverOutput
+		keep[saltpeter.OutputReaderOfChannel(channel.Name)] = channel.AcceptsOutput()
 	}
 
 	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {

@@ -111,7 +111,7 @@ func (s *state) channelsNotifiedOfOutput(r *run) []string {
 // channelAcceptsOutput reports whether the named notification channel exists and can receive a run's output.
 func (s *state) channelAcceptsOutput(name string) bool {
 	return slices.ContainsFunc(s.revision.Settings.Channels, func(c saltpeter.Channel) bool {
-		return c.Name == name && c.Kind != saltpeter.ChannelAlertmanager
+		return c.Name == name && c.AcceptsOutput()
 	})
 }
 

@@ -30,8 +30,7 @@ func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string)
 	for i := range settings.Channels {
 		c := &settings.Channels[i]
 		isEventReader := readerName == saltpeter.ReaderOfChannel(c.Name)
-		acceptsOutput := c.Kind != saltpeter.ChannelAlertmanager
-		isOutputReader := acceptsOutput && readerName == saltpeter.OutputReaderOfChannel(c.Name)
+		isOutputReader := c.AcceptsOutput() && readerName == saltpeter.OutputReaderOfChannel(c.Name)
 		if !isEventReader && !isOutputReader {
 			continue
 		}
@@ -97,7 +96,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 		return out, nil
 	case saltpeter.ChannelAlertmanager:
 		return &notify.Alertmanager{Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel}, nil
-	default:
+	default: // saltpeter.ChannelWebhook; a since tag must keep newer kinds from this node (see CONTRIBUTING.md)
 		webhookURL := func() (string, error) {
 			if len(c.URLs) > 0 {
 				return c.URLs[0], nil
