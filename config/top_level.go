@@ -8,6 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // Each top-level entry of a YAML file is one of three things:
@@ -245,6 +246,5 @@ func joinNamesWithIsOrAre(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is"
 	}
-	last := len(names) - 1
-	return strings.Join(names[:last], ", ") + " and " + names[last] + " are"
+	return units.JoinWith(names, "and") + " are"
 }

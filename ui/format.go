@@ -2,12 +2,11 @@ package ui
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // formatNumber formats n with thousands separators, such as "3,209".
@@ -99,26 +98,8 @@ func abbreviateCommand(command string) string {
 
 // formatLimits formats a command's resource limits, such as "memory 2 GiB, nofile 65,536".
 func formatLimits(limits saltpeter.Limits) string {
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(limits)) {
-		var text string
-		n := limits[name]
-		switch {
-		case n == saltpeter.Unlimited:
-			text = "unlimited"
-		case name == saltpeter.LimitCPUs: // in thousandths of a CPU
-			text = strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
-		case name == "cpu": // CPU time in seconds
-			millis := n * 1000
-			text = formatDuration(millis)
-		case name == "nofile" || name == "nproc" || name == "sigpending":
-			text = formatNumber(n)
-		default:
-			text = formatSize(n)
-		}
-		parts = append(parts, name+" "+text)
-	}
-	return strings.Join(parts, ", ")
+	formatSeconds := func(seconds int64) string { return formatDuration(seconds * 1000) }
+	return units.FormatLimits(limits, formatSeconds, formatNumber, formatSize)
 }
 
 // secretSource describes where a machine reads the value of a secret: a key in Salt's pillar data, or a file.
@@ -133,15 +114,10 @@ func secretSource(s saltpeter.Secret) string {
 // number of names in the complete list, which may be more than len(names).
 func joinNames(names []string, total, limit int) string {
 	shown := firstN(names, limit)
-	rest := total - len(shown)
-	switch {
-	case rest > 0:
-		return strings.Join(shown, ", ") + fmt.Sprintf(" and %s more", formatNumber(rest))
-	case len(shown) > 1:
-		return strings.Join(shown[:len(shown)-1], ", ") + " and " + shown[len(shown)-1]
-	default:
-		return strings.Join(shown, "")
+	if rest := total - len(shown); rest > 0 {
+		return strings.Join(shown, ", ") + " and " + formatNumber(rest) + " more"
 	}
+	return units.JoinWith(shown, "and")
 }
 
 // capitalize converts the first letter of a sentence to upper case, unless the first word looks like a name or an ID.

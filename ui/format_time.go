@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 const (
@@ -61,17 +62,7 @@ func formatRoughMillis(millis int64) string {
 
 // formatOneUnit formats d in a single unit, rounding down: "26 s", "14 min", "36 h", "3 d".
 func formatOneUnit(d time.Duration) string {
-	s := int(d.Seconds())
-	switch {
-	case s < secondsPerMinute:
-		return fmt.Sprintf("%d s", s)
-	case s < secondsPerHour:
-		return fmt.Sprintf("%d min", s/secondsPerMinute)
-	case s < 2*secondsPerDay:
-		return fmt.Sprintf("%d h", s/secondsPerHour)
-	default:
-		return fmt.Sprintf("%d d", s/secondsPerDay)
-	}
+	return units.FormatOneUnit(d, " ", "min")
 }
 
 // formatTime formats at in the shortest form that is unambiguous relative to now: "03:00", "Wed 03:00", "3 Nov 03:00",

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // A job can have parameters: environment variables that a user may set when starting it manually. Each parameter has a
@@ -108,8 +110,8 @@ func describePattern(pattern string) string {
 			return mustMatchPrefix + pattern
 		}
 	}
-	if last := len(choices) - 1; last > 0 {
-		return strings.Join(choices[:last], ", ") + " or " + choices[last]
+	if len(choices) > 1 {
+		return units.JoinWith(choices, "or")
 	}
 	return "only " + pattern
 }

@@ -20,7 +20,7 @@ func catchUpPolicyLine(j *api.Job) string {
 	if j.CatchUp == 0 {
 		return ""
 	}
-	return "on unreachable machines, up to " + formatJobSeconds(j.CatchUp) + " after the scheduled time"
+	return "on unreachable machines, up to " + units.FormatSeconds(j.CatchUp) + " after the scheduled time"
 }
 
 // awaitedMachinesLine lists the machines that missed a scheduled run and will still run the job if they come back in

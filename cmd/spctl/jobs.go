@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -102,7 +101,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	timeout := "none"
 	if j.Timeout > 0 {
-		timeout = formatJobSeconds(j.Timeout)
+		timeout = units.FormatSeconds(j.Timeout)
 	}
 	heartbeat := ""
 	if j.HeartbeatURL != "" {
@@ -245,7 +244,7 @@ func waitPolicyLine(j *api.Job) string {
 		parts = append(parts, "for the previous run to be killed")
 	}
 	if j.StartWithin > 0 {
-		parts = append(parts, "at most "+formatJobSeconds(j.StartWithin))
+		parts = append(parts, "at most "+units.FormatSeconds(j.StartWithin))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -256,7 +255,7 @@ func retryPolicyLine(j *api.Job) string {
 	if retry == nil {
 		return ""
 	}
-	line := fmt.Sprintf("%s where it failed, %s later", formatRetryCount(retry.Times), formatJobSeconds(retry.Delay))
+	line := fmt.Sprintf("%s where it failed, %s later", formatRetryCount(retry.Times), units.FormatSeconds(retry.Delay))
 	if retry.Lost {
 		line += "; also where it may still be running"
 	}
@@ -277,7 +276,7 @@ func notifyPolicyLine(j *api.Job) string {
 		line += fmt.Sprintf(" · after %s in a row", units.FormatCount(j.NotifyAfter, "failure"))
 	}
 	if j.FinishWithin > 0 {
-		line += " · if it is not done within " + formatJobSeconds(j.FinishWithin)
+		line += " · if it is not done within " + units.FormatSeconds(j.FinishWithin)
 	}
 	return line
 }
@@ -292,7 +291,7 @@ func targetsLine(j *api.Job) string {
 		line += " · " + j.Batch + " at a time"
 	}
 	if j.Splay > 0 {
-		line += " · spread over " + formatJobSeconds(j.Splay)
+		line += " · spread over " + units.FormatSeconds(j.Splay)
 	}
 	if j.StopAfter != "" {
 		line += " · stops after failures: " + j.StopAfter
@@ -307,9 +306,4 @@ func targetsLine(j *api.Job) string {
 		line += " · success: " + j.Success
 	}
 	return line
-}
-
-// formatJobSeconds formats one of a job's duration settings, which the API gives in seconds.
-func formatJobSeconds(seconds float64) string {
-	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
 }

@@ -1,13 +1,16 @@
 package main
 
-import "github.com/syscollective/saltpeter/api"
+import (
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/units"
+)
 
 // rebootPolicyLine describes a job's "reboot" key, or returns "" if it has none.
 func rebootPolicyLine(r *api.Reboot) string {
 	if r == nil {
 		return ""
 	}
-	wait := "waits up to " + formatJobSeconds(r.Timeout) + " for the machine"
+	wait := "waits up to " + units.FormatSeconds(r.Timeout) + " for the machine"
 	return joinNonEmpty(" · if: ", r.Command, r.If) + " · " + joinNonEmpty(" and for: ", wait, r.Check)
 }
 

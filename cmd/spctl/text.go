@@ -116,17 +116,7 @@ func formatDuration(d time.Duration) string {
 
 // formatRoughDuration formats d in a single unit, such as 42s, 15m, 3h or 2d.
 func formatRoughDuration(d time.Duration) string {
-	d = d.Round(time.Second)
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", int(d.Hours()))
-	default:
-		return fmt.Sprintf("%dd", int(d.Hours())/24)
-	}
+	return units.FormatOneUnit(d.Round(time.Second), "", "m")
 }
 
 // relativeTime formats t relative to now, such as "5m ago". It returns "-" if t is 0.

@@ -2,9 +2,10 @@ package cronexpr
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // This file limits the dates on which a schedule is due, beyond its cron fields. Two options do that. Options.Every
@@ -85,13 +86,8 @@ func (f *dayFilter) describe() string {
 		b.WriteString(", " + f.every.String())
 	}
 	if f.except != nil {
-		names := f.except.Names()
-		switch {
-		case len(names) > maxNamedExceptions:
-			b.WriteString(", except " + strings.Join(names[:maxNamedExceptions], ", "))
-			b.WriteString(" and " + strconv.Itoa(len(names)-maxNamedExceptions) + " more")
-		case len(names) > 0:
-			b.WriteString(", except " + strings.Join(names, ", "))
+		if names := f.except.Names(); len(names) > 0 {
+			b.WriteString(", except " + units.JoinNames(names, len(names), maxNamedExceptions))
 		}
 	}
 	return b.String()

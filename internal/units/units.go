@@ -4,10 +4,14 @@ package units
 
 import (
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // MaxDuration is the longest duration that a setting accepts.
@@ -154,6 +158,26 @@ func FormatDuration(d time.Duration) string {
 	return b.String()
 }
 
+// FormatSeconds is like [FormatDuration], for a number of seconds.
+func FormatSeconds[T int | int64 | float64](seconds T) string {
+	return FormatDuration(time.Duration(float64(seconds) * float64(time.Second)))
+}
+
+// FormatOneUnit formats d in a single unit, rounding down. Days begin at 48 hours. separator precedes the unit, and
+// minutes names that unit: "14m" and "36h", or "14 min" and "36 h".
+func FormatOneUnit(d time.Duration, separator, minutes string) string {
+	unit, name := 24*time.Hour, "d"
+	switch {
+	case d < time.Minute:
+		unit, name = time.Second, "s"
+	case d < time.Hour:
+		unit, name = time.Minute, minutes
+	case d < 48*time.Hour:
+		unit, name = time.Hour, "h"
+	}
+	return fmt.Sprintf("%d%s%s", d/unit, separator, name)
+}
+
 // FormatUTC formats a Unix time in seconds, such as "2027-03-06 02:00:00 UTC".
 func FormatUTC(unixSeconds int64) string {
 	return time.Unix(unixSeconds, 0).UTC().Format("2006-01-02 15:04:05 UTC")
@@ -234,4 +258,36 @@ func JoinNames(names []string, total, limit int) string {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text
+}
+
+// JoinWith joins all names, with a conjunction before the last, as in "a, b or c".
+func JoinWith(names []string, conjunction string) string {
+	last := len(names) - 1
+	if last < 1 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:last], ", ") + " " + conjunction + " " + names[last]
+}
+
+// FormatLimits formats a command's resource limits on one line, such as "cpu 1m30s, memory 2GiB". It knows the unit of
+// each limit, and the caller chooses how to format seconds, counts and bytes.
+func FormatLimits(limits saltpeter.Limits, formatSeconds, formatCount, formatBytes func(int64) string) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		var text string
+		switch n := limits[name]; {
+		case n == saltpeter.Unlimited:
+			text = "unlimited"
+		case name == saltpeter.LimitCPUs: // in thousandths of a CPU
+			text = strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
+		case name == "cpu": // CPU time
+			text = formatSeconds(n)
+		case name == "nofile" || name == "nproc" || name == "sigpending":
+			text = formatCount(n)
+		default:
+			text = formatBytes(n)
+		}
+		parts = append(parts, name+" "+text)
+	}
+	return strings.Join(parts, ", ")
 }

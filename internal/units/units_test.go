@@ -89,3 +89,35 @@ func TestCount(t *testing.T) {
 		}
 	}
 }
+
+func TestFormatOneUnitRoundsDown(t *testing.T) {
+	tests := []struct {
+		duration time.Duration
+		want     string
+	}{
+		{time.Minute - 1, "59 s"},
+		{time.Minute, "1 min"},
+		{time.Hour - 1, "59 min"},
+		{time.Hour, "1 h"},
+		{48*time.Hour - 1, "47 h"},
+		{48 * time.Hour, "2 d"},
+	}
+	for _, test := range tests {
+		t.Run(test.want, func(t *testing.T) {
+			if got := FormatOneUnit(test.duration, " ", "min"); got != test.want {
+				t.Errorf("FormatOneUnit(%v) = %q, want %q", test.duration, got, test.want)
+			}
+		})
+	}
+}
+
+func TestJoinWithPutsConjunctionBeforeLastName(t *testing.T) {
+	names := []string{"a", "b", "c"}
+	for count, want := range []string{"", "a", "a or b", "a, b or c"} {
+		t.Run(FormatCount(count, "name"), func(t *testing.T) {
+			if got := JoinWith(names[:count], "or"); got != want {
+				t.Errorf("JoinWith(%q) = %q, want %q", names[:count], got, want)
+			}
+		})
+	}
+}

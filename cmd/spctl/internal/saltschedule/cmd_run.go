@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // This file converts a call of cmd.run, or of a similar Salt function, to a job that runs the command itself:
@@ -97,7 +98,7 @@ func readTimeout(v any) (timeout string, ok bool) {
 	if !ok || seconds < 0 || seconds > maxInterval {
 		return "", false
 	}
-	return formatSeconds(int(seconds)), true
+	return units.FormatSeconds(seconds), true
 }
 
 // readEnvironment converts the "env" argument of a function such as cmd.run to a job's variables. ok is false unless v

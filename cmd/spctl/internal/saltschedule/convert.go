@@ -82,7 +82,7 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	job.Machines, job.TargetType = e.targets.toJobTargets()
 	job.Overlap = saltpeter.OverlapMachine // Salt counts maxrunning on each minion
 	if plan.splay > 0 {
-		job.Splay = formatSeconds(plan.splay)
+		job.Splay = units.FormatSeconds(plan.splay)
 	}
 
 	for _, s := range schedules {

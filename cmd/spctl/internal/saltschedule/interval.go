@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // maxInterval is the longest interval, in seconds, that a job's "every" setting can express.
@@ -62,7 +64,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 	p.interval = nearestSupportedInterval(interval)
 	if p.interval != interval {
 		e.addDifference("ran every %s; the closest regular schedule runs every %s",
-			formatSeconds(interval), formatSeconds(p.interval))
+			units.FormatSeconds(interval), units.FormatSeconds(p.interval))
 	}
 	if e.master && interval < minute {
 		e.addDifference("a master checks its schedule only every loop_interval, so by default it ran every 1m")

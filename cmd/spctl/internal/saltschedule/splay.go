@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // A splay is a random delay before each start. This file converts the splay of an entry in a Salt schedule to the splay
@@ -72,15 +74,15 @@ func (e *scheduleEntry) applySplay(p *startPlan) error {
 func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int) {
 	p.splay = maxDelay
 
-	jobBehavior := "runs every " + formatSeconds(p.interval)
+	jobBehavior := "runs every " + units.FormatSeconds(p.interval)
 	if p.splay >= p.interval {
-		jobBehavior = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " +
+		jobBehavior = "is due every " + units.FormatSeconds(p.interval) + ", but skips the times that pass during " +
 			longSplaySuffix
 	}
 	// p.interval was rounded to one that a job can express, so get the entry's own interval.
 	saltInterval, _ := e.saltInterval() // readInterval has checked it
 	e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
-		formatSeconds(saltInterval+minDelay), formatSeconds(saltInterval+maxDelay), jobBehavior)
+		units.FormatSeconds(saltInterval+minDelay), units.FormatSeconds(saltInterval+maxDelay), jobBehavior)
 }
 
 // applyFixedTimeSplay sets the splay (a random delay) for a "cron" or "when" entry. Salt's splay can have a minimum,
@@ -167,8 +169,9 @@ func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	p.splay = limit
 	switch {
 	case limit == maxSplay:
-		e.addDifference("splay is shortened to %s, which is a job's maximum", formatSeconds(limit))
+		e.addDifference("splay is shortened to %s, which is a job's maximum", units.FormatSeconds(limit))
 	case e.hasTruthy("splay"): // a default splay is shortened without a warning
-		e.addDifference("splay is shortened to %s, so that no start violates %s", formatSeconds(limit), p.filter.key)
+		e.addDifference("splay is shortened to %s, so that no start violates %s",
+			units.FormatSeconds(limit), p.filter.key)
 	}
 }

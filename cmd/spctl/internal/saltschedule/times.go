@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // In this package, durations are in seconds, and times of day are in seconds since midnight. A date is a time.Time in
@@ -145,7 +144,3 @@ func addSeconds(t time.Time, seconds int) time.Time {
 func startOfDay(t time.Time) time.Time { return t.Truncate(day * time.Second) }
 
 func secondOfDay(t time.Time) int { return t.Hour()*hour + t.Minute()*minute + t.Second() }
-
-func formatSeconds(seconds int) string {
-	return units.FormatDuration(time.Duration(seconds) * time.Second)
-}
