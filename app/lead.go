@@ -132,17 +132,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		return a.voters.TransferIfUnfit(ctx, a.opts.Node.AvoidLeading, writeTime, a.log)
 	})
 	g.Go(func() error { return a.newEventForwarder().Lead(ctx, leadership) })
-	watcher := alerts.Watcher{
-		State:         a.state,
-		Cluster:       a.members.Inspect,
-		Salt:          a.salt.Problem,
-		Wall:          a.wallClock,
-		Retention:     a.retentionWarnings,
-		Backlog:       a.members.Backlog,
-		Masters:       a.salt.Masters,
-		ProblemSince:  a.members.ProblemSince,
-		RefusesOutput: a.diskGuard.NearlyFull,
-	}
+	watcher := a.newAlertWatcher()
 	g.Go(func() error { return watcher.Lead(ctx, leadership) })
 	g.Go(func() error { return watcher.ReportJobs(ctx, leadership) })
 	g.Go(func() error {
@@ -154,6 +144,20 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		}
 	})
 	return g.Wait()
+}
+
+func (a *App) newAlertWatcher() *alerts.Watcher {
+	return &alerts.Watcher{
+		State:         a.state,
+		Cluster:       a.members.Inspect,
+		Salt:          a.salt.Problem,
+		Wall:          a.wallClock,
+		Retention:     a.retentionWarnings,
+		Backlog:       a.members.Backlog,
+		Masters:       a.salt.Masters,
+		ProblemSince:  a.members.ProblemSince,
+		RefusesOutput: a.diskGuard.NearlyFull,
+	}
 }
 
 // runHousekeeping does the leader's periodic work until ctx is done, such as deleting expired history and compacting

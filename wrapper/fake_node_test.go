@@ -94,6 +94,7 @@ type fakeNode struct {
 	standbyLinks      []*fakeLink // connections of standby wrappers, newest last
 	links             []*fakeLink
 	hellos            int
+	lastHello         wire.Message
 	dials             int
 }
 
@@ -385,6 +386,7 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 
 func (l *fakeLink) handleHello(msg *wire.Message) func() {
 	l.node.hellos++
+	l.node.lastHello = *msg
 	if reason := l.node.helloRejection; reason != "" {
 		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Text: reason, Final: true}) }
 	}

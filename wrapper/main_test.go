@@ -12,10 +12,13 @@ import (
 )
 
 // TestMain runs a child that waits to execute a command, instead of the tests, if an executor has started this binary
-// as one.
+// as one. It also runs the wrapper of TestProgramSetsEveryDependency.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == modeChild {
 		os.Exit(spawn.ChildProcessMain(childClock))
+	}
+	if len(os.Args) > 1 && os.Args[1] == modeWaiting {
+		os.Exit(Main(os.Args, "test", Streams{os.Stdout, os.Stderr}, printUnsetDependenciesAndExit))
 	}
 	code := m.Run()
 	removeBuilds()

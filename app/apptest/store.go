@@ -75,7 +75,13 @@ func (s *Store) MustApply(cmd fsm.Command) any {
 
 func (s *Store) apply(cmd fsm.Command, commandID uint64) any {
 	s.t.Helper()
-	b, err := fsm.Encode(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester", CommandID: commandID}, cmd)
+	return s.ApplyWithEnvelope(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester", CommandID: commandID}, cmd)
+}
+
+// ApplyWithEnvelope applies cmd in term 1, and returns its result or its *fsm.Refusal.
+func (s *Store) ApplyWithEnvelope(envelope fsm.Envelope, cmd fsm.Command) any {
+	s.t.Helper()
+	b, err := fsm.Encode(envelope, cmd)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -296,6 +296,33 @@ func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 	assertOutputMatches(t, written, append(first, second...), gaps)
 }
 
+// G3: the spool may be reused only after its last frame is acknowledged.
+func TestOutputKeepsLastSpooledFrame(t *testing.T) {
+	dir := t.TempDir()
+	buf, err := NewBuffer(1<<30, func() (*os.File, error) { return os.CreateTemp(dir, "") })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer buf.Close()
+	buf.memoryLimit = 0
+	var written []byte
+	writeFrame := func(fill byte) {
+		frame := bytes.Repeat([]byte{fill}, maxFrameSize)
+		written = append(written, frame...)
+		buf.Write(frame, 0)
+	}
+
+	writeFrame('a')
+	writeFrame('b')
+	buf.Ack(2)
+	writeFrame('c')
+	writeFrame('d')
+
+	if data, _ := collectFrames(t, buf, 2); !bytes.Equal(data, written[maxFrameSize:]) {
+		t.Error("the unacknowledged frames differ from what was written")
+	}
+}
+
 func TestOutputSkipsUnreadableSpool(t *testing.T) {
 	dir := t.TempDir()
 	buf, err := NewBuffer(1<<30, func() (*os.File, error) { return os.CreateTemp(dir, "") })

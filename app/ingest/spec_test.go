@@ -1,0 +1,146 @@
+package ingest
+
+import (
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/test/fields"
+)
+
+// launchTick activates job, launches one of its ticks on machine "m", and returns the request of that machine's
+// wrapper. It must run in a synctest bubble.
+func launchTick(store *apptest.Store, job *saltpeter.Job) saltpeter.GrantRequest {
+	store.MustApply(&fsm.InitCluster{ClusterID: "c"})
+	store.Activate(job)
+	time.Sleep(time.Minute)
+	status, _ := store.View().Job(job.Name)
+	claim := saltpeter.Claim{Job: job.Name, Digest: status.Digest, Tick: time.Now().Unix()}
+	store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	launch := store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
+	return saltpeter.GrantRequest{
+		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b", InitStart: "1"},
+		Ref:   saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,
+	}
+}
+
+// A field that is added to the leader's answers fails this test until it is expected here.
+func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, leader := newTestLeader(t, nil)
+		job := apptest.NewJob("j")
+		job.Command = "command"
+		job.User = "ann"
+		job.Cwd = "/cwd"
+		job.Env = map[string]string{"A": "a"}
+		job.Secrets = map[string]saltpeter.Secret{"B": {File: "/b"}}
+		job.Limits = saltpeter.Limits{"nofile": 64}
+		job.Timeout = time.Hour
+		job.SoftTimeout = time.Minute
+		job.KillGrace = time.Second
+		job.WaitForChildren = true
+		job.WrapperLogDir = "/log"
+		job.WrapperLogLevel = "debug"
+		job.Lockfile = "/lock"
+		job.AllowOverlap = true
+		request := launchTick(store, job)
+		run, _ := store.View().Run(1)
+		wantRun := saltpeter.LaunchedRun{
+			Ref: request.Ref, Run: run.ID, Job: "j", Lockfile: "/lock", AllowOverlap: true, State: saltpeter.Launched,
+			Heartbeat: 5 * time.Second, StartWindow: store.View().Settings().StartWindow + maxQueueTime,
+		}
+		fields.AssertSet(t, wantRun, "After") // see TestSplayDelaysGrant
+		wantSpec := &saltpeter.CommandSpec{
+			Ref: request.Ref, Run: run.ID, Job: "j", Machine: "m", Command: saltpeter.TooOldCommand, Script: "command",
+			User: "ann", Cwd: "/cwd", Env: job.Env, Secrets: job.Secrets, Limits: job.Limits,
+			Timeout: time.Hour, SoftTimeout: time.Minute, KillGrace: time.Second, OutputLimit: 1 << 20,
+			WaitForChildren: true, LogDir: "/log", LogLevel: "debug",
+			Heartbeat: 5 * time.Second, ExecWithin: 20 * time.Second,
+			// Machines remember these two, so their form must not change.
+			StartKey: `c 1 "m" "` + run.ID + `" 946684860 0`, Slot: `c "m" "j" 946684860 0 0`,
+			Epoch: 1, Origin: "c",
+		}
+		fields.AssertSet(t, wantSpec, "Function", "FailsOnFalse") // see TestSpecFailsWhereItMust
+
+		runs, helloErr := leader.Hello(t.Context(), request.Sight)
+		grant, startErr := leader.Start(t.Context(), request)
+		store.MustApply(&fsm.Kill{Run: 1})
+		repeated, _ := leader.Start(t.Context(), request)
+		resumed, resumeErr := leader.Resume(t.Context(),
+			saltpeter.ResumeRequest{Ref: request.Ref, Nonce: request.Nonce})
+
+		if helloErr != nil || len(runs) != 1 || runs[0] != wantRun {
+			t.Errorf("Hello = %+v, %v, want %+v", runs, helloErr, wantRun)
+		}
+		if startErr != nil || !grant.Granted || !reflect.DeepEqual(grant.Spec, wantSpec) {
+			t.Errorf("Start = %+v, %v, want %+v", grant.Spec, startErr, wantSpec)
+		}
+		if !repeated.Kill {
+			t.Errorf("Start after a kill = %+v, want the kill", repeated)
+		}
+		wantResumed := saltpeter.ResumeResponse{
+			State: saltpeter.Granted, Winner: true, Next: 1, Spec: wantSpec, Kill: true, Machine: "m",
+		}
+		fields.AssertSet(t, wantResumed, "Unknown", "Done")
+		if resumeErr != nil || !reflect.DeepEqual(resumed, wantResumed) {
+			t.Errorf("Resume = %+v, %v, want %+v", resumed, resumeErr, wantResumed)
+		}
+	})
+}
+
+// An older wrapper must not run a job whose keys it doesn't know, and False must not lead to a reboot.
+func TestSpecFailsWhereItMust(t *testing.T) {
+	reboot := &saltpeter.Reboot{Command: "reboot", Timeout: time.Minute}
+	tests := []struct {
+		name                       string
+		change                     func(*saltpeter.Job)
+		failsOnOlder, failsOnFalse bool
+	}{
+		{"command", func(*saltpeter.Job) {}, false, false},
+		{"secrets", func(j *saltpeter.Job) { j.Secrets = map[string]saltpeter.Secret{"A": {File: "/a"}} }, true, false},
+		{"limits", func(j *saltpeter.Job) { j.Limits = saltpeter.Limits{"nofile": 64} }, true, false},
+		{"function", func(j *saltpeter.Job) { j.Function = "test.ping" }, true, false},
+		{"function and reboot", func(j *saltpeter.Job) { j.Function, j.Reboot = "test.ping", reboot }, true, true},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store, leader := newTestLeader(t, nil)
+				job := apptest.NewJob("j")
+				test.change(job)
+
+				grant, err := leader.Start(t.Context(), launchTick(store, job))
+
+				if err != nil || !grant.Granted {
+					t.Fatalf("Start = %+v, %v, want a grant", grant, err)
+				}
+				failsOnOlder := grant.Spec.Command == saltpeter.TooOldCommand
+				if failsOnOlder != test.failsOnOlder || grant.Spec.FailsOnFalse != test.failsOnFalse {
+					t.Errorf("spec = %+v, want %+v", grant.Spec, test)
+				}
+			})
+		})
+	}
+}
+
+func TestSpecHasParametersOfRun(t *testing.T) {
+	store, leader := newTestLeader(t, nil)
+	job := apptest.NewJob("j")
+	job.Env = map[string]string{"A": "default", "B": "default"}
+	job.Parameters = map[string]string{"B": ".+"}
+	store.Activate(job)
+	request := saltpeter.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"B": "given"}}
+	store.MustApply(&fsm.StartRun{Request: request})
+
+	spec := leader.buildCommandSpec(store.GrantFirstRun(), saltpeter.Nonce{1})
+
+	if want := (map[string]string{"A": "default", "B": "given"}); !reflect.DeepEqual(spec.Env, want) {
+		t.Errorf("Env = %v, want %v", spec.Env, want)
+	}
+}
