@@ -393,17 +393,22 @@ var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
 
 func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *saltpeter.Target) {
 	allowed := allowedTransitions[target.latest.State]
-	if !c.w.plan.usesWrapper(target.job) && target.latest.Presumed == next.Presumed && !target.latest.State.Final() {
-		// ARCHITECTURE.md: without a wrapper, the "launch's entry counts as the grant". The minion's check comes later.
+	switch {
+	case c.w.plan.usesWrapper(target.job):
+	case target.latest.Presumed:
+		// docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s." A late result corrects that.
+		allowed = slices.Concat(allowedTransitions[saltpeter.Lost], []saltpeter.TargetState{saltpeter.Unmatched})
+	case !target.latest.State.Final():
+		// ARCHITECTURE.md: "launch's entry counts as the grant". The minion's check comes later.
 		allowed = slices.Concat(allowed, []saltpeter.TargetState{saltpeter.Granted, saltpeter.Unmatched})
 	}
 	if !slices.Contains(allowed, next.State) {
 		c.w.history.failf("G4", "%s on %s: %s became %s at %d",
 			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
-	if target.latest.State == saltpeter.Lost && (!target.latest.Presumed || next.Presumed || !next.Replaced) {
-		c.w.history.failf("G4", "%s on %s: lost became %s without being marked, at %d",
-			target.run, target.machine, next.State, commit.index)
+	if target.latest.State.Final() && (!target.latest.Presumed || next.Presumed || !next.Replaced) {
+		c.w.history.failf("G4", "%s on %s: %s became %s without being marked, at %d",
+			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
 }
 

@@ -73,6 +73,9 @@ func newSaltPlan(seed uint64) *plan {
 		"master-dead", "master-dead", "master-hang", "cache-lost", "cache-lost", "pillar-broken", "role", "role",
 		"failover", "targets", "kill-leader", "transfer", "isolate-leader", "machine-reboot", "start", "kill-run",
 	}
+	if seed%3 == 0 { // the strictest checks apply only while all masters and nodes work
+		kinds = []string{"role", "role", "role", "pillar-broken", "cache-lost", "failover", "targets"}
+	}
 	for range 4 + rng.IntN(10) {
 		p.addEventNear(rng, randDurationBetween(rng, 3*time.Second, p.faultDuration), kinds...)
 		p.events[len(p.events)-1].duration = randDurationBetween(rng, 5*time.Second, 90*time.Second)
@@ -212,7 +215,7 @@ func (s *fakeSalt) loseCache(master *saltMaster) {
 // changeSources changes what a machine's grains and pillar are made from. Then the minion either refreshes them, which
 // ends its standby wrappers, or runs a highstate, which updates only the masters.
 func (s *fakeSalt) changeSources(ev event, machine *machine, change func()) {
-	isHighstate := ev.choice2%3 == 0
+	isHighstate := ev.choice2%2 == 0
 	s.changeMinion(machine.name, func(m *salttest.Minion) {
 		change()
 		s.w.history.recordFault(ev.kind, "%s: %v, highstate %t", machine.name, s.sourcesOf(machine.name), isHighstate)
