@@ -93,6 +93,7 @@ func (a *applier) recordKillOfMachines(r *run, indexes []uint32, actor string) {
 func (r *run) creditKill(i uint32, result *targetResult) {
 	t := r.targetAt(i)
 	switch {
+	// Released rules and records mark a kill that names its user only by this text.
 	case !t.hasFlag(flagKilling) || !strings.HasPrefix(t.Text, killedByPrefix):
 	case result.state != saltpeter.Killed:
 		r.mutableTarget(i).Text = ""

@@ -49,6 +49,7 @@ func (m *Masters) addMinionAnswers(ctx context.Context, e TargetExpression, fact
 
 // refusalPeriod is short if a master has minion_data_cache off, because nothing then shows that a role has changed.
 func (m *Masters) refusalPeriod() time.Duration {
+	// The health may come from another node, and released nodes send this fact only as a note.
 	hasNoCache := func(c *masterConnection) bool { return strings.Contains(c.state().Health.Notes, noDataCacheNote) }
 	if slices.ContainsFunc(m.lastListedConnections(), hasNoCache) {
 		return questionPause

@@ -81,6 +81,7 @@ func targetMismatchCommandLine(shell, reason string) string {
 // It does not detect a missing shell on other systems, where Salt's error message is different.
 func (r *Return) IsWindowsShellMissing() bool {
 	saltError := r.Refused
+	// Salt's reply has no code for this error.
 	return strings.Contains(saltError, "shell binary not found")
 }
 

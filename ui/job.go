@@ -116,6 +116,7 @@ func (j *jobData) LaterStarts() []api.Time {
 
 // TimeScheduleText is like ScheduleText, but omits the jobs that start j. It returns "" if only they start it.
 func (p *page) TimeScheduleText(j api.JobSummary) string {
+	// The API's released summary has the schedule's description only within Words (see summary.describeTriggers).
 	if strings.HasPrefix(j.Words, "after ") {
 		return ""
 	}

@@ -127,6 +127,7 @@ func (p *page) ScheduleText(j *api.JobSummary) string {
 	if text == "" {
 		return j.Expr
 	}
+	// The API's released summary has no field for this, so it is read from the wording of Schedule.Description.
 	hasTimeOfDay := slices.ContainsFunc(strings.Split(text, " and "), func(entry string) bool {
 		return strings.Contains(entry, ":") && !strings.HasPrefix(entry, "every minute")
 	})

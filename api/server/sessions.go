@@ -31,6 +31,7 @@ const (
 	signOutTimeout = 5 * time.Second
 )
 
+// isSignOnSession reports whether single sign-on created the token. Released records mark that only in Origin.
 func isSignOnSession(token *saltpeter.Token) bool {
 	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
 }

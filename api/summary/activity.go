@@ -367,6 +367,7 @@ func (c *userActionCollector) addMachineKillActions(events []saltpeter.Event) {
 		if e.Type != saltpeter.EventMachineKilled {
 			continue
 		}
+		// Released events list the machines only in their text.
 		const maxNames = 5
 		c.add(api.Action{
 			Time: api.Time(e.Millis), Kind: api.ActionKill, Person: e.Actor, Verb: "killed", Subject: e.Job, Job: e.Job,

@@ -53,6 +53,7 @@ func withoutMastersOfAbsentNodes(checks []api.Check, status *api.Cluster, view *
 		if c.Alert == nil {
 			return false
 		}
+		// Released nodes and stored alerts identify a master only within the alert's name.
 		name, isMaster := strings.CutPrefix(c.Alert.Name, health.MasterAlertPrefix)
 		return isMaster && (hasNoMaster || slices.Contains(absent, name))
 	})

@@ -58,6 +58,7 @@ func (c *machineChecker) checkWrapperRan() bool {
 	case m.Reply.Code == saltclient.ExitMissing:
 		c.addProblem(api.LevelFail, "wrapper", "install with: "+c.installHint(),
 			"minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
+	// Salt's reply has one exit code for all unusable wrappers, so only the script's message names the cause.
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgIsDirectory):
 		c.addProblem(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
 			c.wrapperPath, m.ID)

@@ -80,6 +80,7 @@ func saltCommandError(err error, stderr string) error {
 	case errors.Is(err, exec.ErrNotFound):
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v", err).
 			WithHint("--minions needs the salt command, so run it on a Salt master" + alternative)
+	// The salt command reports this cause only as text.
 	case strings.Contains(stderr, "master is not responding"), strings.Contains(stderr, "Is master running?"):
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: the master is not responding").
 			WithHint("check that salt-master is running" + alternative)

@@ -95,7 +95,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	last := "-"
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).text + " " + c.relativeTime(j.LastRun.Claimed)
-		if c.stdoutTTY && strings.HasPrefix(lastOK, j.LastRun.ID+" ") { // the same run
+		isLastOK := trend != nil && trend.LastOK != nil && trend.LastOK.ID == j.LastRun.ID
+		if c.stdoutTTY && isLastOK {
 			lastOK = ""
 		}
 	}

@@ -78,6 +78,7 @@ func withRunsInProgress[T any](query url.Values, send func(url.Values) (T, error
 	widened.Del("since")
 	widened.Set("active_since", query.Get("since"))
 	result, err := send(widened)
+	// An old node names the parameter that it doesn't know only in its message.
 	if saltpeter.CodeOf(err) == saltpeter.CodeInvalid && strings.Contains(err.Error(), `"active_since"`) {
 		return send(query)
 	}

@@ -90,6 +90,7 @@ func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err
 
 	names := allJobNames(ctx, cl)
 	if slices.Contains(names, name) {
+		// Released nodes say only in the message which kind of object is missing.
 		if !strings.HasPrefix(apiErr.Message, "job ") { // something else is missing
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // printDiagnosis prints the result of "spctl why" as text. due is the time given with --at, if any.
@@ -87,7 +88,7 @@ func (c *cli) printLinesWithJobWarnings(ctx context.Context, cl *client.Client, 
 }
 
 func (c *cli) describeNextStart(j *api.Job) string {
-	hasSchedule := j.Schedule.Words != "never"
+	hasSchedule := j.Schedule.Words != cronexpr.Never
 	switch {
 	case hasSchedule && startsOnlyAfterOtherJobs(j): // there is no next time to show
 		return j.Name + " runs " + j.Schedule.Words

@@ -30,7 +30,7 @@ type SkippedDay struct {
 }
 
 // SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", rather than
-// because of an excluded date.
+// because of an excluded date. The released JSON has no field for that, and a calendar's name can't contain a space.
 func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
 
 // ScheduleText is a schedule as the user writes it.

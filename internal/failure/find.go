@@ -50,6 +50,7 @@ func MessageForTarget(t *saltpeter.Target, tail string, readMore TailReader, usu
 	switch {
 	case t.EndReason.IsRebootFailure():
 		// The job's own command has succeeded, so the output matters only if the reason names another one.
+		// Released records name that command, such as reboot.if, only in their text.
 		if last := LastLine(tail); last != "" && strings.Contains(recordedReason, ": reboot.") {
 			return recordedReason + "; last output: " + last
 		}
@@ -65,7 +66,7 @@ func MessageForTarget(t *saltpeter.Target, tail string, readMore TailReader, usu
 				message = earlier
 			}
 		}
-		// The command can't know that its secret may have been misread.
+		// The command can't know that its secret may have been misread. Released wrappers report that only as text.
 		if message != "" && strings.HasPrefix(recordedReason, "secret ") {
 			return message + " (" + recordedReason + ")"
 		}

@@ -2,6 +2,9 @@
 // and [CallResult.Summarize] turn its JSON output into a few lines and an exit code, and [ParseSummaryLine] reads such
 // a line back.
 //
+// Salt's replies give many causes only as sentences, so the package matches on those. It also parses its own summary
+// lines, because they are stored as a job's output.
+//
 // The package starts no processes and no goroutines.
 package saltstate
 

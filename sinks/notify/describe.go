@@ -183,6 +183,7 @@ func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
 	if e.MissedStarts() > 1 {
 		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(e.MissedStarts()-1, "time"))
 	}
+	// Released events store the name of the skip's reason in Text.
 	switch e.Text {
 	case saltpeter.SkipNoLauncher.String():
 		c.Reason = "no Salt master was known"

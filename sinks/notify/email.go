@@ -203,6 +203,7 @@ func undeliveredError(mails []recipientMail) error {
 // errorHint returns advice on how to fix err, or "" if there is none.
 func (e *Email) errorHint(err error) string {
 	text := err.Error()
+	// The mail library reports these causes only as text.
 	serverLacksTLS := strings.Contains(text, "does not support STARTTLS")
 	loginFailedWithoutTLS := e.TLS == nil && strings.Contains(strings.ToUpper(text), "SMTP AUTH")
 	switch {
