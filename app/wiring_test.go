@@ -20,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,8 +29,10 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
+	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/documents"
+	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
@@ -181,16 +184,24 @@ func countGoroutinesByFunction() map[string]int {
 	return counts
 }
 
+// idleGossip is a gossip layer that keeps running, but finds no nodes.
+type idleGossip struct{ member.NoGossip }
+
+func (idleGossip) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
 // Many loops matter only after a fault, so nothing else shows that one was never started.
 func TestNodesRunEveryLoop(t *testing.T) {
-	withCluster(t, nil, func(tc *testCluster) {
+	withCluster(t, idleGossip{}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		a := tc.leader()
 		onEveryNode := []any{
 			a.node.Run, a.waitForStateMachineHalt, a.changes.Deliver, a.files.Run, a.watchSettings,
 			a.files.ReloadOnRequest, a.files.TrackActive, a.membership.Run, a.diskGuard.Watch,
 			(*documents.OutageReporter).Run, (*documents.DiskFailureReporter).ReportRemovals,
-			(*documents.DiskFailureReporter).ReportRecovery, a.salt.Run,
+			(*documents.DiskFailureReporter).ReportRecovery, idleGossip.Run, a.salt.Run,
 			a.announcer.Run, a.gateways.Announce, a.localStandbys.Run, a.segments.Fetch, a.members.WatchReserve,
 			a.stateChecker.Run, a.scrubber.Run, a.jobLogs.Run, a.gateway.Serve, a.api.RefreshSummariesLoop, a.api.Serve,
 		}
@@ -325,7 +336,7 @@ func withFakeLauncher(t *testing.T, test func(tc *testCluster)) {
 	})
 }
 
-// G5: maintenance also stops a wrapper that has already been launched.
+// G5: planned maintenance also stops a wrapper that was launched before it began.
 func TestMaintenanceStopsLaunchedWrapper(t *testing.T) {
 	withFakeLauncher(t, func(tc *testCluster) {
 		leader, ctx, actor := tc.leader(), tc.t.Context(), saltpeter.Actor{Name: "ann"}
@@ -335,10 +346,14 @@ func TestMaintenanceStopsLaunchedWrapper(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		target, _ := leader.state.View().FindTarget(run.Num, "m1")
-		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}
+		window := saltpeter.Window{
+			Scope: saltpeter.ScopeMachine, Name: "m1", Planned: true,
+			FromMillis: time.Now().Add(time.Second).UnixMilli(),
+		}
 		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil || target.State != saltpeter.Launched {
 			tc.t.Fatalf("SetWindow = %v with a target that is %s, want it launched", err, target.State)
 		}
+		time.Sleep(2 * time.Second)
 
 		grant, err := leader.ingest.Start(ctx, saltpeter.GrantRequest{
 			Sight: saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m1"},
@@ -488,7 +503,7 @@ func TestNewEpochDisconnectsWrappers(t *testing.T) {
 
 // G2: the lost nodes may have run these times, so they get a reason of their own.
 func TestRecoveryRecordsSkippedTimes(t *testing.T) {
-	n := newRealNode(t, "schedule: '0 0 1 1 *', command: 'true'")
+	n := newRealNode(t, "1m", "schedule: '0 0 1 1 *', command: 'true'")
 	now := time.Now()
 	setYear := func(year int) Hooks {
 		return Hooks{Wall: func() time.Time { return time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC).Add(time.Since(now)) }}
@@ -529,4 +544,156 @@ func TestLeaderDescribesItself(t *testing.T) {
 			"Behind", "Unreached", "WriteMillis", "Settings", "Backlog", "Salt", "Membership", "PausedJobLogs",
 			"DamagedFiles", "RecentLoss", "Scrubbing", "JobLogProblem", "OldKeyRuns")
 	})
+}
+
+// G7: the term is what lets a node publish through the Salt masters.
+func TestFormerLeaderGivesUpItsTerm(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
+		former, next := tc.leader(), tc.anyFollower()
+
+		if err := former.node.TransferTo(tc.t.Context(), next); err != nil {
+			tc.t.Fatal(err)
+		}
+		tc.waitUntilLeader(next)
+		time.Sleep(time.Second)
+
+		if term, stats := former.leaderTerm.Load(), former.leaderStats(); term != 0 || stats != nil {
+			tc.t.Errorf("the former leader has the term %d and the statistics %+v, want neither", term, stats)
+		}
+	})
+}
+
+// A restore replaces the configuration and begins an epoch. The leader must then activate its files again.
+func TestFilesOverrideConfigOfNewEpoch(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
+		leader := tc.leader()
+		withoutJobs := &fsm.ApplyConfig{ID: "backup", Last: true, Settings: []byte(`{"launcher": "local"}`)}
+
+		for _, cmd := range []fsm.Command{withoutJobs, &fsm.BeginEpoch{Epoch: leader.state.View().Epoch() + 1}} {
+			_, err := leader.committer.Propose(tc.t.Context(), cluster.High, leader.committer.WrapperEnvelope(), cmd)
+			if err != nil {
+				tc.t.Fatal(err)
+			}
+		}
+		time.Sleep(10 * time.Second)
+
+		if _, isActive := leader.state.View().Job("j"); !isActive {
+			tc.t.Error("the job of the files is not active")
+		}
+	})
+}
+
+// twoMachineLauncher is a fakeLauncher with a second machine. The output of a single machine isn't packed.
+type twoMachineLauncher struct{ fakeLauncher }
+
+func (twoMachineLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.ResolvedMachine, error) {
+	return []saltpeter.ResolvedMachine{{Machine: "m1", Up: true}, {Machine: "m2", Up: true}}, nil
+}
+
+func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
+	var hasPacked atomic.Bool
+	observe := func(_ fsm.Envelope, cmd fsm.Command) {
+		if _, isPack := cmd.(*fsm.PackOutput); isPack {
+			hasPacked.Store(true)
+		}
+	}
+	withCustomCluster(t, func(tc *testCluster) {
+		tc.adjustOptions = func(_ string, o *Options) {
+			o.Seams.Proposer = func(p Proposer) Proposer { return proposalSpy{p, observe} }
+			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
+				return twoMachineLauncher{fakeLauncher{l}}
+			}
+		}
+	}, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
+		f := &lateNodeFixture{testCluster: tc, ackedOutput: map[saltpeter.TargetRef][]byte{}}
+		ref := f.startRun("k")
+		second := saltpeter.TargetRef{Run: ref.Run, Target: 1}
+		target, _ := tc.leader().state.View().Target(second)
+		_, err := tc.leader().ingest.Start(tc.t.Context(), saltpeter.GrantRequest{
+			Sight: saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m2"},
+			Ref:   second, Nonce: nonceOf(second), Ask: 1,
+		})
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+
+		for _, ref := range []saltpeter.TargetRef{ref, second} {
+			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("done")})
+			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+		}
+		time.Sleep(2 * housekeepingInterval)
+
+		if !hasPacked.Load() {
+			tc.t.Error("the output wasn't packed")
+		}
+	})
+}
+
+// A disk that isn't mounted looks like this, and the only node would give up what is still on it.
+func TestNewRejectsOnlyNodeWithoutItsOutput(t *testing.T) {
+	_, node := setUpNode(t)
+	mustNew(t, node).Close()
+	err := errors.Join(os.MkdirAll(node.DataDir+"/raft/snapshots/1.tmp", 0o700), os.RemoveAll(node.DataDir+"/segments"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	a, err := New(Options{Node: node})
+
+	if err == nil {
+		a.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "no other node has a copy") {
+		t.Errorf("New = %v, want an error about the missing output", err)
+	}
+}
+
+// An idle node doesn't keep the nodes that it waits for from forming a cluster.
+func TestStandaloneNodeThatIsToJoinIsIdle(t *testing.T) {
+	dir, node := setUpNode(t)
+	mustNew(t, node).Close()
+	node = mustNodeConfig(t, dir, "--key-file", dir+"/key", "--join", unreachableAddr)
+	isIdle := false
+
+	a, err := New(Options{Node: node, Seams: Hooks{Cluster: func(c *cluster.Config) { isIdle = c.Idle }}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+
+	if !isIdle {
+		t.Error("the node isn't idle")
+	}
+}
+
+func TestCheckpointRequestsCheckOfFiles(t *testing.T) {
+	_, node := setUpNode(t)
+	a := mustNew(t, node) // it isn't running, so the request stays open
+	store := apptest.NewStore(t, a.recordStateChange)
+
+	store.MustApply(&fsm.Checkpoint{})
+
+	if report, _ := a.healthReport(struct{}{}); !report.Scrubbing {
+		t.Error("no check of the files is pending")
+	}
+}
+
+func TestNewRejectsStandaloneNodeWithLostLog(t *testing.T) {
+	_, node := setUpNode(t)
+	mustNew(t, node).Close()
+	if err := os.RemoveAll(node.DataDir + "/raft"); err != nil {
+		t.Fatal(err)
+	}
+
+	a, err := New(Options{Node: node})
+
+	if err == nil {
+		a.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "log of this node is gone") {
+		t.Errorf("New = %v, want an error about the lost log", err)
+	}
 }

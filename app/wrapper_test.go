@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -27,13 +28,13 @@ type realNode struct {
 }
 
 // newRealNode prepares a node. In the keys of the job, DIR stands for the test's directory.
-func newRealNode(t *testing.T, jobKeys string) *realNode {
+func newRealNode(t *testing.T, heartbeat, jobKeys string) *realNode {
 	dir, node := setUpNode(t)
 	if _, err := programs.Install(dir, "cmd/sp_wrapper", ""); err != nil {
 		t.Fatal(err)
 	}
 	text := "saltpeter_config: {launcher: local, waiting_wrappers: false, default_wrapper_path: DIR/sp_wrapper,\n" +
-		"  default_wrapper_logdir: DIR/wrapper-log, heartbeat: 1m, lost_after: 5m}\n" +
+		"  default_wrapper_logdir: DIR/wrapper-log, heartbeat: " + heartbeat + ", lost_after: 5m}\n" +
 		"j: {targets: local-1, " + jobKeys + "}\n"
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600); err != nil {
 		t.Fatal(err)
@@ -87,7 +88,7 @@ func (stalledLauncher) Resolve(
 
 // G1: a node that is rolled back grants a start again, and only the machine remembers it.
 func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
-	n := newRealNode(t, "schedule: never, command: 'printf x >> DIR/starts'")
+	n := newRealNode(t, "1m", "schedule: never, command: 'printf x >> DIR/starts'")
 	data, backup := n.dir+"/data", n.dir+"/backup"
 	n.start(Hooks{Launcher: func(l scheduler.Launcher) scheduler.Launcher { return stalledLauncher{l} }})
 	n.startRun()
@@ -114,7 +115,8 @@ func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
 
 // The heartbeats are too rare to repeat the kill, so it must reach the wrapper at once.
 func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
-	n := newRealNode(t, `schedule: never, command: 'echo "is $WORD"; sleep 40', secrets: {WORD: {file: DIR/secret}}`)
+	n := newRealNode(t, "1m",
+		`schedule: never, command: 'echo "is $WORD"; sleep 25', secrets: {WORD: {file: DIR/secret}}`)
 	if err := os.WriteFile(n.dir+"/secret", []byte("swordfish\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -134,5 +136,27 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 	text, _ := io.ReadAll(io.NewSectionReader(output, 0, output.Size()))
 	if target.State != saltpeter.Killed || !strings.HasPrefix(string(text), "is ***\n") {
 		t.Errorf("the target is %s with the output %q, want it killed and the secret masked", target.State, text)
+	}
+}
+
+// A node that learns of a kill from a snapshot isn't notified of it.
+func TestHeartbeatRepeatsMissedKill(t *testing.T) {
+	n := newRealNode(t, "1s", "schedule: never, command: 'sleep 25'")
+	n.start(Hooks{Machine: func(o *fsm.Options) {
+		notify := o.Changed
+		o.Changed = func(change fsm.Change) {
+			change.Kills = nil
+			notify(change)
+		}
+	}})
+	n.startRun()
+	waitFor(t, "the command has started", func() bool { return n.target().StartedMillis != 0 })
+
+	if _, err := n.apiBackend.Kill(t.Context(), saltpeter.Actor{Name: "ann"}, 1, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	if target := n.waitForEnd(); target.State != saltpeter.Killed {
+		t.Errorf("the target is %s, want killed", target.State)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -32,6 +33,10 @@ func printUnsetDependenciesAndExit(deps Dependencies) Dependencies {
 		if reflect.Indirect(reflect.ValueOf(part.dependency)).FieldByName(part.field).IsZero() {
 			unset = append(unset, fmt.Sprintf("%T.%s", part.dependency, part.field))
 		}
+	}
+	dial := runtime.FuncForPC(reflect.ValueOf(deps.Dialer.(*webSocketDialer).dial).Pointer())
+	if !strings.Contains(dial.Name(), "withDNSCache") {
+		unset = append(unset, "the cache of addresses")
 	}
 	fmt.Print("unset: ", unset)
 	os.Exit(0)

@@ -144,3 +144,36 @@ func TestSpecHasParametersOfRun(t *testing.T) {
 		t.Errorf("Env = %v, want %v", spec.Env, want)
 	}
 }
+
+// The first step asks whether the machine needs a reboot. It has limits of its own, and may be repeated.
+func TestSpecOfRebootStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, leader := newTestLeader(t, nil)
+		job := apptest.NewJob("j")
+		job.Function = "pkg.upgrade"
+		job.Timeout = time.Hour
+		job.SoftTimeout = time.Hour
+		job.Reboot = &saltpeter.Reboot{If: "needed", Command: "reboot", Timeout: time.Minute}
+		request := launchTick(store, job)
+		if _, err := leader.Start(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{
+			Ref: request.Ref, Nonce: request.Nonce,
+			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: 1}},
+		}}})
+		request.Nonce = saltpeter.Nonce{2}
+
+		grant, err := leader.Start(t.Context(), request)
+
+		if err != nil || !grant.Granted {
+			t.Fatalf("Start = %+v, %v, want a grant", grant, err)
+		}
+		spec := grant.Spec
+		hasOwnLimits := spec.Timeout == time.Minute && spec.SoftTimeout == 0 && spec.OutputLimit < job.OutputLimit
+		mayRepeat := spec.StartKey == "" && spec.Slot == ""
+		if spec.Command != "needed" || spec.Function != "" || !hasOwnLimits || !mayRepeat {
+			t.Errorf("spec = %+v, want the step's command and limits, and no key or slot", spec)
+		}
+	})
+}
