@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -31,6 +32,19 @@ var requiredMutations = []string{
 	"repeated-command-applied", "restore-parts-unordered", "differing-state-silent",
 	"slow-run-hangs", "lost-block-silent", "notify-after-ignored",
 	"reboot-granted-twice", "failed-check-is-ok", "reboot-step-reuses-job-id",
+
+	// These disconnect a safeguard where the programs are put together.
+	"started-memory-unwired", "spec-without-slot", "offline-edit-unwired", "spool-reused-early",
+	"segments-not-fetched", "spec-without-deadline", "grant-without-time", "read-without-barrier",
+	"fence-without-term", "scheduler-without-term", "wrapper-not-detached", "problems-not-reported",
+	"links-not-reported", "admission-unwired", "exec-for-operators", "envelope-without-groups",
+	"spec-without-secrets", "node-secrets-inherited", "identity-unchecked",
+}
+
+// requiredTopics lists the guarantees of docs/promises.md and the other safeguards that need a patch. A patch names its
+// topic at the start of its description, as in "G7: …".
+var requiredTopics = []string{
+	"G1", "G2", "G3", "G4", "G5", "G6", "G7", "G8", "G9", "G10", "G11", "roles", "secrets", "identities",
 }
 
 // mutation is a parsed patch file.
@@ -144,6 +158,17 @@ func loadMutations(t *testing.T) []*mutation {
 		}
 	}
 	return all
+}
+
+func TestEveryTopicHasPatch(t *testing.T) {
+	mutations := loadMutations(t)
+
+	for _, topic := range requiredTopics {
+		hasTopic := func(m *mutation) bool { return strings.HasPrefix(m.description, topic+": ") }
+		if !slices.ContainsFunc(mutations, hasTopic) {
+			t.Errorf("no patch begins with \"# what: %s: \"", topic)
+		}
+	}
 }
 
 // Every patch must still apply and compile, and the tests that it names must exist.
