@@ -32,6 +32,7 @@ var requiredMutations = []string{
 	"repeated-command-applied", "restore-parts-unordered", "differing-state-silent",
 	"slow-run-hangs", "lost-block-silent", "notify-after-ignored",
 	"reboot-granted-twice", "failed-check-is-ok", "reboot-step-reuses-job-id",
+	"salt-lost-cache-drops-machines", "salt-broken-pillar-matches", "salt-former-role-stays",
 
 	// These disconnect a safeguard where the programs are put together.
 	"started-memory-unwired", "spec-without-slot", "offline-edit-unwired", "spool-reused-early",

@@ -16,6 +16,7 @@ func (c *checker) checkRetries(job *Job) {
 	}
 	for i := range c.runs {
 		run := &c.runs[i]
+		// docs/recovery.md: "Their starts aren't retried, and start no other job."
 		if run.Job != job.Name || c.restoredRuns[run.ID] {
 			continue
 		}
@@ -53,8 +54,9 @@ func (c *checker) checkRetries(job *Job) {
 }
 
 // retryHadToSkip reports whether run is a retry that had to skip the target's machine, because the machine was under
-// maintenance or busy with another run of the job. Such a target ends as "not-started", so that the machine still
-// counts as failed.
+// maintenance or busy with another run of the job.
+// docs/retries.md: "A machine that is busy or under maintenance is not-started in the retry, and still counts as
+// failed."
 func (c *checker) retryHadToSkip(run *Run, target *Target) bool {
 	if run.Cause != "retry" {
 		return false
@@ -85,6 +87,7 @@ func (c *checker) checkDependentRuns(job *Job) {
 	}
 	for i := range c.runs {
 		run := &c.runs[i]
+		// docs/recovery.md: "Their starts aren't retried, and start no other job."
 		if run.Job != job.After || c.restoredRuns[run.ID] || len(run.Subset) > 0 {
 			continue
 		}
@@ -98,7 +101,8 @@ func (c *checker) checkDependentRuns(job *Job) {
 }
 
 // skippedFailingMachine reports whether the run left out a busy machine whose last result for the job was a failure
-// when the run ended. Such a run is no complete success.
+// when the run ended.
+// docs/chains.md: "A start that skips a busy machine starts nothing while the job is failing there."
 func (c *checker) skippedFailingMachine(run *Run) bool {
 	return slices.ContainsFunc(c.Targets[run.ID], func(skipped Target) bool {
 		if skipped.State != "overlap" {
@@ -119,8 +123,8 @@ func (c *checker) skippedFailingMachine(run *Run) bool {
 }
 
 // hasCorrectedResult reports whether one of the run's machines was given up as lost, and later reported its real
-// result. The run may have become ok only then. By that time, a later run may have decided whether the dependent jobs
-// start.
+// result. The run may have become ok only then.
+// docs/chains.md: "Once a newer full start has a result, a late result of an older one starts nothing."
 func (c *checker) hasCorrectedResult(run *Run) bool {
 	return slices.ContainsFunc(c.Targets[run.ID], func(target Target) bool { return target.Replaced })
 }

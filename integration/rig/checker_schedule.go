@@ -39,7 +39,7 @@ func (c *checker) checkTicks(job *Job) {
 		at := time.Unix(tick, 0)
 		decisions := runsByTick[tick] + len(skips[tick])
 		if c.history.skewAt(at) > 0 && runsByTick[tick] <= 1 {
-			// A skipped tick becomes due again when the high-water mark is pulled back.
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
 			decisions = min(decisions, 1)
 		}
 		if decisions != 1 && (decisions > 1 || !c.decisionMayBeDiscarded(at)) {
@@ -81,7 +81,7 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 		}
 		ticks += min(uncertain, max(series.Count-ticks, 0))
 		if c.history.skewAt(series.First) > 0 || c.history.skewAt(series.Last) > 0 {
-			// The series may span runs that were claimed while the clock was wrong.
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
 			ticks = min(ticks, series.Count)
 		}
 		if ticks != series.Count {
@@ -123,6 +123,7 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 // mayHaveMissedTick reports whether a skewed clock, an outage or an overloaded host explains why the job's tick at the
 // given time was skipped as missed.
 func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
+	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
 	if c.history.skewAt(at) > 0 {
 		return true
 	}

@@ -113,7 +113,7 @@ func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 
 // decisionMayBeDiscarded reports whether a restore or recovery may have discarded the decision to run or skip the
 // scheduled time tick.
-// docs/promises.md: "G2 records nothing for the time that a restore skips."
+// docs/promises.md: "G2 records nothing for the time that a restore skips. A recovery can forget the last runs too."
 func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return tick.After(e.captureStart.Add(-epochSlack)) && !tick.After(e.activateAcked)

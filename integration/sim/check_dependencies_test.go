@@ -24,26 +24,30 @@ func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
 // it did not.
 // docs/concepts.md: "A start is skipped if it isn't allowed at that moment"
 func (w *world) checkAfterSuccess(view *fsm.View) {
-	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		if j.after == "" {
 			continue
 		}
+		// docs/stopping.md: "To stop a job for good, delete it from its file."
+		wasRemoved := w.files.wasRemoved(j.name, j.after)
 		startsByParent := w.countStartsByParent(view, j.name)
+		hasNewerRun := false
 		view.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
 			starts := startsByParent[r.ID]
 			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 			tooManyStarts := starts > 1 || (starts > 0 && !r.Followed)
-			missingStart := starts == 0 && r.Followed && !configEdited
+			missingStart := starts == 0 && r.Followed && !wasRemoved
 			if tooManyStarts || missingStart {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
 					r.ID, r.State, r.Followed, j.name, starts)
 			}
 			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r) &&
 				!skippedFailingMachine(view, r)
-			if starts == 0 && !configEdited && forAllMachines && succeeded && !hasCorrectedResult(view, r) {
+			isOvertaken := hasCorrectedResult(view, r) && hasNewerRun
+			if starts == 0 && !wasRemoved && forAllMachines && succeeded && !isOvertaken {
 				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
+			hasNewerRun = true
 			return true
 		})
 	}
@@ -51,6 +55,7 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 
 // skippedFailingMachine reports whether r skipped a busy machine whose latest result was a failure when r ended. The
 // dependent jobs then don't start.
+// docs/chains.md: "A start that skips a busy machine starts nothing while the job is failing there."
 func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
 	latest := map[string]saltpeter.Target{}
 	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
@@ -110,6 +115,7 @@ func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]i
 // hasCorrectedResult reports whether a confirmed result replaced an assumed result on one of r's targets. Such a run
 // may have become ok only when a lost machine reported back, and by then another run may have decided whether the
 // dependent jobs start.
+// docs/chains.md: "Once a newer full start has a result, a late result of an older one starts nothing."
 func hasCorrectedResult(view *fsm.View, r *saltpeter.Run) (found bool) {
 	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		found = found || t.Replaced

@@ -185,7 +185,9 @@ func (w *world) checkLaunchMaintenance(
 	// A run that waited for its first resource slot has not begun.
 	win := model.findForJob(jobName, false, entry.envelopes[i].Millis)
 	batch, isLaunchBatch := entry.cmds[i].(*fsm.LaunchBatch)
-	if usesResources && win != nil && (!isLaunchBatch || batch.Batch == 0) {
+	isFirstBatch := !isLaunchBatch || batch.Batch == 0
+	reboots := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool { return j.name == jobName && j.reboot != nil })
+	if win != nil && (reboots || (usesResources && isFirstBatch)) {
 		w.history.failf("G5", "%s was launched at %d under %+v", result.Launch.RunID, entry.index, *win)
 	}
 }

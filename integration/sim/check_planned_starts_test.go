@@ -66,7 +66,8 @@ func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, 
 	if len(ids) > 1 {
 		w.history.failf("G1", "%s has the runs %v", p.key, ids)
 	}
-	// The leader's clock could be wrong, so also compare the real time.
+	// Also compare the real time, unless clocks jump.
+	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
 	for _, entry := range log {
 		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r saltpeter.Run) bool { return r.Key == p.key })
 		if early := p.at.Sub(entry.appliedAt); createsRun && early > w.plan.maxClockOffset && !w.plan.clocksJump {

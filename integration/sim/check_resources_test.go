@@ -80,7 +80,6 @@ const killedByNextStartPrefix = "the next start, "
 // the reason.
 func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 	oldRuns := runsResolvedBeforeRules5(log)
-	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		view.RunsOfJob(j.name, 0, func(run *saltpeter.Run) bool {
 			due := time.UnixMilli(run.ClaimedMillis)
@@ -104,7 +103,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
 				// A new leader may accept a start just before it applies a deletion that was waiting for it.
 				// For a deleted job, docs/stopping.md: "no further batch or retry starts"
-				jobRemoved := configEdited &&
+				jobRemoved := w.files.wasRemoved(j.name) &&
 					(run.EndReason == saltpeter.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
 				// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is
 				// lost"
@@ -117,6 +116,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
 				early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis))
+				// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
 				tooEarly := early > 2*w.plan.maxClockOffset && !w.plan.clocksJump
 				if j.startWithin == 0 || tooEarly {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
@@ -189,13 +189,12 @@ func (p *plan) splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpete
 // run is retried.
 // docs/concepts.md: "The start has failed only if db-2 still fails in the last retry."
 func (w *world) checkAfterFailure(view *fsm.View) {
-	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		if j.afterFailure == "" {
 			continue
 		}
 		startsByParent := w.countStartsByParent(view, j.name)
-		nextClaimedMillis := int64(0) // when the next newer run was claimed
+		nextClaimedMillis := int64(0) // when the next newer run with a success was claimed
 		view.RunsOfJob(j.afterFailure, 0, func(run *saltpeter.Run) bool {
 			starts := startsByParent[run.ID]
 			if starts > 0 {
@@ -210,16 +209,22 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 				w.history.failf("after", "%s (%s) has started %s %d times after a failure",
 					run.ID, run.State, j.name, starts)
 			}
-			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.
-			noNewerRun := (nextClaimedMillis == 0 || nextClaimedMillis > run.EndedMillis) && !w.plan.clocksJump
-			failed := run.State == saltpeter.RunFailed && !run.TriedAgain() && run.KilledBy == ""
-			if run.Cause == saltpeter.CauseCatchUp { // it is part of a scheduled start, which fails only once
+			// A newer run that was claimed before this run ended may have repaired it.
+			// docs/states.md: "A later success on a machine repairs the failure there."
+			noNewerRun := nextClaimedMillis == 0 || (nextClaimedMillis > run.EndedMillis && !w.plan.clocksJump)
+			failed := run.State == saltpeter.RunFailed && !run.TriedAgain()
+			// docs/chains.md: "A start and its catch-up runs count as one failure."
+			if run.Cause == saltpeter.CauseCatchUp {
 				starts += startsByParent[run.Parent]
 			}
-			if starts == 0 && !configEdited && noNewerRun && failed && !hasCorrectedResult(view, run) {
+			// docs/stopping.md: "To stop a job for good, delete it from its file."
+			wasRemoved := w.files.wasRemoved(j.name, j.afterFailure)
+			if starts == 0 && !wasRemoved && noNewerRun && failed && !hasCorrectedResult(view, run) {
 				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}
-			nextClaimedMillis = run.ClaimedMillis
+			if run.Counts[saltpeter.OK] > 0 {
+				nextClaimedMillis = run.ClaimedMillis
+			}
 			return true
 		})
 	}

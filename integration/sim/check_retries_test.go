@@ -30,8 +30,6 @@ func (w *world) checkRetries(view *fsm.View) {
 		}
 		return true
 	})
-	// After an edit, a job may have been different or absent for a while.
-	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	view.Runs(0, func(run *saltpeter.Run) bool {
 		retries := retriesByParent[run.ID]
 		if len(retries) > 0 {
@@ -42,7 +40,7 @@ func (w *world) checkRetries(view *fsm.View) {
 		}
 		// For a deleted job, docs/stopping.md: "no further batch or retry starts"
 		status, active := view.Job(run.Job)
-		if !active || configEdited {
+		if !active || w.files.wasRemoved(run.Job) {
 			return true
 		}
 		confirmed, assumed := failedMachines(view, run)

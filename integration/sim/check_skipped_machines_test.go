@@ -30,7 +30,8 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 				// That includes a machine that was not launched yet.
 				maybeFailed++
 			case t.State == saltpeter.NotStarted && t.LaunchedMillis == 0 && r.Cause == saltpeter.CauseRetry:
-				// A retry fails on all machines at once on which another run is active.
+				// docs/retries.md: "A machine that is busy or under maintenance is not-started in the retry, and still
+				// counts as failed."
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && t.LaunchedMillis == 0 && def.Reboot != nil &&
 				hasFailedEarlierTurn(view, r, t.Machine):
@@ -38,7 +39,7 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 				// failures while they are down."
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
-				// The run ignores this machine.
+				// docs/rollouts.md: "Neither do machines that unreachable or catch_up allows to be down."
 			case t.State == saltpeter.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
 				// docs/rollouts.md: "A machine doesn't count if it was down when the run began, or another job is
 				// rebooting it."
@@ -104,7 +105,8 @@ func (w *world) checkOverlapSkips(view *fsm.View) {
 		}
 		// An earlier run that names this machine may have been about to start there.
 		view.RunsOfJob(target.job, target.ref.Run, func(r *saltpeter.Run) bool {
-			if slices.Contains(r.Machines, target.machine) {
+			hasEndedEarlier := r.State.Final() && r.EndedMillis < target.latest.EndedMillis && !w.plan.clocksJump
+			if slices.Contains(r.Machines, target.machine) && !hasEndedEarlier {
 				possiblyActiveRun = r.ID
 			}
 			return true

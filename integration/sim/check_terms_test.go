@@ -179,6 +179,8 @@ func (f *faultPeriods) overlaps(from, to time.Time) bool {
 // checkClocks checks nodes whose clock is more than 5 seconds away from two other clocks that agree. Such a node must
 // claim nothing if it becomes the leader. If it was already the leader, it must stop claiming within 25 seconds. The
 // rule applies only if there was no other fault during that time.
+// docs/recovery.md: "That node doesn't lead, and a leader hands over within 25 s. If no majority agrees on the time,
+// starts can stop"
 func (w *world) checkClocks(log []*committedEntry) {
 	const (
 		maxSkew         = 6 * time.Second

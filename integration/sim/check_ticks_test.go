@@ -104,6 +104,7 @@ func (w *world) applyRevision(
 	active := map[string]bool{}
 	for _, jobDigest := range revision.Jobs {
 		optionalUntil := max(revisionTick, committedAt.Add(w.plan.maxClockOffset).Unix()+1)
+		// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
 		if w.plan.clocksJump {
 			optionalUntil = max(optionalUntil, lastDecided[jobDigest.Name])
 		}
@@ -186,6 +187,7 @@ func (w *world) checkAndAddClaim(
 	if millis < claim.Tick*1000 {
 		w.history.failf("G7", "tick %d of %s was claimed at %d ms", claim.Tick, claim.Job, millis)
 	}
+	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
 	if early := time.Unix(claim.Tick, 0).Sub(entry.appliedAt); early > w.plan.maxClockOffset && !w.plan.clocksJump {
 		w.history.failf("G7", "tick %d of %s was claimed %s before its time", claim.Tick, claim.Job, early)
 	}
@@ -218,10 +220,11 @@ func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
 			skipped := slices.ContainsFunc(skips, func(s saltpeter.Skip) bool {
 				return s.First <= tick && tick <= s.Last
 			})
-			if !ran && !skipped && !w.isJobForgotten(view, period.job) {
+			if !ran && !skipped {
 				w.history.failf("G2", "tick %d (%s) of %s has no run and no skip",
 					tick, w.history.formatTime(time.Unix(tick, 0)), period.job)
 			}
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
 			if ran && skipped && !w.plan.clocksJump {
 				w.history.failf("G2", "tick %d of %s has a run and is recorded as skipped", tick, period.job)
 			}
@@ -230,12 +233,6 @@ func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
 	w.checkClaimsWereDue(claims, periods)
 	w.checkMissedTicks(log)
 	w.checkSkipCounts(view, periods)
-}
-
-// isJobForgotten reports whether the job was removed and the replicated state no longer has any of its skips.
-func (w *world) isJobForgotten(view *fsm.View, job string) bool {
-	_, active := view.Job(job)
-	return !active && len(view.Skips(job)) == 0
 }
 
 // checkClaimsWereDue checks that every claimed tick was due under one of its job's schedules.
@@ -282,7 +279,7 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				}
 				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond -
 					time.Duration(max(claim.Tick, claim.Last))*time.Second
-				// docs/schedules.md: "Older starts are reported as missed, and aren't made up."
+				// docs/schedules.md: "The others are reported as missed, as are older starts."
 				if j := defs[claim.Digest]; j != nil && age < graceOfTick(j, max(claim.Tick, claim.Last)) {
 					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
 						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
@@ -293,6 +290,7 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 }
 
 // graceOfTick returns the age up to which a tick of the job must still be started.
+// docs/schedules.md: "With overlap: replace, only the last one runs. The others are reported as missed"
 func graceOfTick(j *saltpeter.Job, tick int64) time.Duration {
 	grace := j.MisfireGrace
 	if seconds, _ := parseSeconds(j.Schedule.Sec); j.Queue == saltpeter.QueueReplace && j.Schedule.Mon != neverMonth {
@@ -307,7 +305,7 @@ func graceOfTick(j *saltpeter.Job, tick int64) time.Duration {
 
 // checkSkipCounts checks that the count in each skip record equals the number of ticks that were due in its range.
 func (w *world) checkSkipCounts(view *fsm.View, periods []*schedulePeriod) {
-	// If a job's high-water mark is moved back, some ticks are counted again.
+	// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
 	if w.plan.clocksJump {
 		return
 	}

@@ -16,8 +16,9 @@ type configFiles struct {
 
 	mu                 sync.Mutex // guards the fields below
 	jobs               []testJob
-	maintenanceMachine string // machine that the files put under maintenance, or empty
-	invalidOn          *node  // node whose file is invalid until the next edit
+	maintenanceMachine string   // machine that the files put under maintenance, or empty
+	removed            []string // the jobs that were ever deleted
+	invalidOn          *node    // node whose file is invalid until the next edit
 	versions           []string
 	changeTimes        map[string][]time.Time // when each node's files changed, by node name
 	writes             []fileWrite            // oldest first
@@ -188,6 +189,7 @@ func (f *configFiles) applyEdit(choice uint64) string {
 		if len(f.jobs) > 1 && !hasDependents {
 			name := j.name
 			f.jobs = append(f.jobs[:i:i], f.jobs[i+1:]...)
+			f.removed = append(f.removed, name)
 			return name + " is gone"
 		}
 		return "nothing"
@@ -205,4 +207,11 @@ func (f *configFiles) applyEdit(choice uint64) string {
 		f.jobs = append(f.jobs, restored)
 		return restored.name + " is back"
 	}
+}
+
+// wasRemoved reports whether any of the jobs was deleted from the files, even if it is back.
+func (f *configFiles) wasRemoved(jobs ...string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.removed, func(name string) bool { return slices.Contains(jobs, name) })
 }

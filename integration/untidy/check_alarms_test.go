@@ -2,7 +2,6 @@ package untidy
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -56,7 +55,9 @@ func (j *jobChecker) isRepeat(previous, m *message) bool {
 	isMarkEnd := func(mark *period) bool { return between.contains(mark.to) }
 	// For a suspended failure, docs/notifications.md: "it is set aside, and reported again after the maintenance"
 	isWindowEnd := func(w *window) bool { return j.deadline(w.to) >= m.at && between.contains(w.to) }
-	if slices.ContainsFunc(j.actions, between.contains) || slices.ContainsFunc(j.marks, isMarkEnd) ||
+	// docs/notifications.md: "A channel that you add is told of the open problems."
+	lacksChannel := func(keys *jobKeys) bool { return !slices.Contains(keys.channels, m.channel) }
+	if j.anyKeys(between, lacksChannel) || slices.ContainsFunc(j.marks, isMarkEnd) ||
 		slices.ContainsFunc(j.windows, isWindowEnd) {
 		return false
 	}
@@ -97,6 +98,8 @@ func (j *jobChecker) checkMessageCount(channel string) {
 
 // mayWorsen reports whether a failure on the machine may have become news again during p, because a start got further
 // there than the failed ones before it: to a machine that had been spared, or to the command on one that had been down.
+// docs/notifications.md: "It is also reported again if it gets worse, as when a machine that was down fails the
+// command."
 func (j *jobChecker) mayWorsen(machine string, p period) bool {
 	progress := map[outcome]int{spared: 1, off: 2, lost: 2, interrupted: 2, notStarted: 3, failed: 4}
 	least, most := progress[failed], 0
@@ -144,6 +147,7 @@ func (j *jobChecker) checkCause(m *message) {
 // checkFailureIsCertain checks that a start which is reported as failed could no longer succeed by itself.
 func (j *jobChecker) checkFailureIsCertain(m *message, s *start) {
 	a := s.last()
+	// docs/notifications.md: "An edit, or the late result of a lost machine, can still cause a retry after that."
 	isEdited := j.keysAt(a.ended).since > s.first().began
 	if a.ended <= m.at || isEdited || s.hasLateResultBy(a.began) {
 		return
@@ -186,7 +190,7 @@ func (j *jobChecker) checkNotifyAfter(m *message, s *start) {
 func (j *jobChecker) checkHang(m *message, a *attempt) {
 	// For a lost machine, docs/channels.md: "a start was missed or blocked, or a run hangs"
 	// After a restore, docs/recovery.md: "You get a message that those commands are lost"
-	if a.hasOutcome(lost) || a.hasOutcome(interrupted) || !strings.Contains(m.Title, "blocked") {
+	if a.hasOutcome(lost) || a.hasOutcome(interrupted) {
 		return
 	}
 	elapsed, usual := min(m.at, a.ended)-a.began, j.usualDurationBefore(a.began)

@@ -37,7 +37,7 @@ func (j *jobChecker) checkAnswer(a *answer) {
 		}
 	}
 	for _, machine := range a.failsOn {
-		if !j.mayFailDuring(machine, period{a.at, a.at}) && !j.mayFailDuring(wholeJob, period{0, a.at}) {
+		if !j.mayFailDuring(machine, period{a.at, a.at}) {
 			j.object(ruleTrueAnswer, a.at, "the job is said to fail on %s, but it doesn't", machine)
 		}
 	}

@@ -173,12 +173,6 @@ func (j *jobChecker) mayEndForGoodAt(s *start, r result) instant {
 			end = min(end, j.fullStartMayEndAt(other, r, isAnyMachine))
 		}
 	}
-
-	for _, a := range s.attempts {
-		if r.outcome == lost && a.killedAt > r.at {
-			end = min(end, a.killedAt) // the kill may be what stops the command
-		}
-	}
 	return end
 }
 
@@ -192,7 +186,8 @@ func (j *jobChecker) fullStartMayEndAt(full *start, r result, isAnyMachine bool)
 			return a.matchedAt
 		}
 		if a.matchedAt != never && r.machine == wholeJob {
-			return a.matchedAt // the job has machines again, and any failure is now theirs
+			// docs/notifications.md: "A failure to launch ends once a full start has machines."
+			return a.matchedAt
 		}
 	}
 
@@ -273,7 +268,8 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 	mayIgnoreOff := s.cause == "catch-up" || j.mayIgnoreOff(s, t)
 	for _, machine := range slices.Sorted(maps.Keys(byMachine)) {
 		r := byMachine[machine]
-		// A restore abandons the start, and with it the results that are still to come.
+		// docs/recovery.md: "If a command is still running, its real result replaces that, except after --foreign, but
+		// isn't reported."
 		isAbandoned := slices.ContainsFunc(j.restores, period{s.first().began, r.at}.contains)
 		if r.outcome.isFailure() && !(r.outcome == off && mayIgnoreOff) && !isAbandoned && j.mayEndAt(s, r) > t {
 			failures = append(failures, r)
@@ -343,7 +339,8 @@ func (j *jobChecker) decidedBy(s *start) instant {
 		return min(max(lastResult, last.killedAt), j.removalAfter(lastResult))
 	}
 
-	// The retry waits for its delay, for a leader, and for catch-up runs.
+	// The retry waits for its delay and for a leader.
+	// docs/retries.md: "A retry waits for the catch-up runs of its start."
 	decided := j.deadline(lastResult + max(last.keys.retryDelay, j.keysAt(last.ended).retryDelay))
 	for _, other := range j.starts {
 		if other != s && other.cause == "catch-up" && other.first().began <= decided {

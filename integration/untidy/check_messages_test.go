@@ -112,7 +112,7 @@ func (j *jobChecker) holds(p *problem) (holds []period) {
 	}
 	var windows []period
 	for _, w := range j.windows {
-		if j.covers(w) || (w.machine != "" && (p.machine == wholeJob || w.machine == p.machine)) {
+		if (j.covers(w) && !w.isPause) || (w.machine != "" && (p.machine == wholeJob || w.machine == p.machine)) {
 			if slices.ContainsFunc(arisings, w.overlaps) || slices.ContainsFunc(windows, w.overlaps) {
 				windows = append(windows, w.period)
 			}
@@ -254,9 +254,9 @@ func (j *jobChecker) checkMentioned(p *problem, channel string, t instant, occas
 	due := j.heldUntil(p, t)
 	deadline := j.deadline(due)
 
-	// A failure is reported even if it ends before a leader has looked, unless a rule held it back until then.
+	// A problem is reported even if it ends before a leader has looked, unless a rule held it back until then.
 	// After maintenance, docs/notifications.md: "is reported when the maintenance ends, if it is still open"
-	mayHaveEnded := p.to <= deadline && (due > t || p.kind != "failed" || t > p.from)
+	mayHaveEnded := p.to <= deadline && (due > t || t > p.from)
 	// For the key notify, docs/jobs.md: "the channels that are told of the job's problems"
 	lacksChannel := j.anyKeys(period{min(t, p.arose.to), deadline}, func(keys *jobKeys) bool {
 		return keys.since >= t && !slices.Contains(keys.channels, channel)
@@ -341,6 +341,7 @@ func (j *jobChecker) checkRecoverySent(channel string) {
 			continue
 		}
 		// Older rules forgot a channel that had left the job.
+		// fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
 		last := earlier[len(earlier)-1]
 		hasLeft := func(keys *jobKeys) bool { return !slices.Contains(keys.channels, channel) }
 		wasForgotten := last.at < j.checkedFrom && j.anyKeys(period{last.at, j.checkedFrom}, hasLeft)
@@ -375,7 +376,7 @@ func (j *jobChecker) isCalm(s *start, p period) bool {
 		}
 	}
 	isDuring := func(t instant) bool { return t > p.from && t <= p.to }
-	isHeld := func(w *window) bool { return w.overlaps(p) }
+	isHeld := func(w *window) bool { return w.overlaps(p) && (w.job == "" || w.job == j.name) }
 	return !slices.ContainsFunc(j.missed, isDuring) && !slices.ContainsFunc(j.actions, isDuring) &&
 		!slices.ContainsFunc(j.windows, isHeld)
 }

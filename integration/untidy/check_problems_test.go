@@ -224,7 +224,7 @@ func (j *jobChecker) missedStarts() (problems []*problem) {
 		}
 		for _, s := range j.starts {
 			if s.last().ended > at {
-				p.to = min(p.to, max(s.first().began, at))
+				p.to = min(p.to, s.first().ended)
 			}
 		}
 		// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
@@ -239,7 +239,7 @@ func (j *jobChecker) missedStarts() (problems []*problem) {
 func (j *jobChecker) lateStarts() (problems []*problem) {
 	for _, s := range j.starts {
 		limit := s.first().keys.finishWithin
-		if limit == 0 || s.cause != "tick" || s.due < j.checkedFrom {
+		if limit == 0 || s.due < j.checkedFrom {
 			continue
 		}
 		for _, a := range s.attempts {
@@ -327,7 +327,7 @@ func (j *jobChecker) startsBlockedByLostMachines() (problems []*problem) {
 		}
 		for _, s := range j.starts {
 			if s.last().ended > t.at {
-				p.to = min(p.to, max(s.first().began, t.at))
+				p.to = min(p.to, s.first().ended)
 			}
 		}
 		problems = append(problems, p)

@@ -65,7 +65,9 @@ func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 
 	for _, s := range j.starts {
 		due, isCertain := j.certainlyCompleteDuring(s)
-		if !isCertain || paired[s] || j.mayBeUndoneBy(s, due.to) || !j.mustStart(follower, s, due) {
+		// docs/stopping.md: "A run that you kill counts as neither ok nor failed"
+		isOver := paired[s] || s.wasKilledBy(due.to)
+		if !isCertain || isOver || j.mayBeUndoneBy(s, due.to) || !j.mustStart(follower, s, due) {
 			continue
 		}
 		// docs/promises.md: "If one run completes two overlapping starts, they count as one success."
@@ -77,14 +79,13 @@ func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 }
 
 // mustStart reports whether nothing can have kept the follower from starting during due, because of start s.
-// docs/stopping.md: "A run that you kill counts as neither ok nor failed"
 // docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or while the
 // previous run is unfinished."
 // docs/stopping.md: "A paused job starts neither on schedule nor after another job."
 func (j *jobChecker) mustStart(follower *jobHistory, s *start, due period) bool {
 	life := period{s.first().began, due.to}
 	followerChecker := jobChecker{history: j.history, jobHistory: follower}
-	isInterrupted := s.wasKilledBy(due.to) || slices.ContainsFunc(j.restores, life.contains) || j.wasRemovedDuring(life)
+	isInterrupted := slices.ContainsFunc(j.restores, life.contains) || j.wasRemovedDuring(life)
 	return !isInterrupted && due.to < j.end && j.isChecked(s) && follower.versions[0].overlap == "allow" &&
 		!follower.wasRemovedDuring(due) && !followerChecker.isUnderWindow(due)
 }
@@ -96,6 +97,7 @@ func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 		return false
 	}
 	// A restore abandons the start, except under older rules.
+	// docs/recovery.md: "Their starts aren't retried, and start no other job."
 	if slices.ContainsFunc(j.restores, period{max(s.first().began, j.checkedFrom), t}.contains) {
 		return false
 	}
@@ -232,8 +234,7 @@ func (j *jobChecker) checkAfterFailure(follower *jobHistory, triggered []*start)
 			continue
 		}
 		due := period{s.last().ended, j.deadline(decided)}
-		isReplaced := s.index+1 < len(j.starts) && j.starts[s.index+1].first().began < decided
-		if !isReplaced && j.mustStart(follower, s, due) && !j.isUnderWindow(due) {
+		if j.mustStart(follower, s, due) {
 			j.object(ruleAfterFailure, due.from, "%s has failed, but %s did not start", s, follower.name)
 		}
 	}
