@@ -227,6 +227,8 @@ func (n *node) options(proc *nodeProcess) app.Options {
 			},
 			Machine: func(o *fsm.Options) {
 				o.PackAtOnce = true
+				o.Feed.SegmentBytes = w.plan.feedBytes / 4
+				o.Output.SegmentBytes = w.plan.feedBytes / 4
 				notify := o.Changed
 				o.Changed = func(c fsm.Change) {
 					if w.dropKillNotifications.Load() {
@@ -344,7 +346,7 @@ func (p recordingProposer) Propose(
 ) (cluster.ProposalResult, error) {
 	p.proc.node.gate.wait()
 	startedAt := time.Now()
-	res, err := p.Proposer.Propose(ctx, prio, cmd)
+	res, err := p.Proposer.Propose(ctx, prio, p.proc.node.w.limitFeed(cmd))
 	p.proc.node.gate.wait()
 	if err != nil {
 		return res, err

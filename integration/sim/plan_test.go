@@ -35,7 +35,9 @@ type plan struct {
 	traits           map[string]bootTraits // by machine; only for plans with patchJob
 	onlyNodesFail    bool                  // so no reboot may fail
 
-	usesRealDisk       bool // for output and events; power failures then lose nothing
+	usesRealDisk bool // for output and events; power failures then lose nothing
+	// feedBytes limits the change feed to less than the settings allow, and makes the segments small enough for that.
+	feedBytes          int64
 	keepsWrapperBinary bool // so standby wrappers don't hand over at random
 }
 

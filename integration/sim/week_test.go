@@ -18,6 +18,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/fsm"
 )
 
 // weekStart is four days before the clocks go back in Berlin, and forward in Adelaide.
@@ -58,19 +59,37 @@ func weekJobs() []weekJob {
 func newWeekPlan(seed uint64) *plan {
 	p := newScenarioPlan(3, nil)
 	p.seed = seed
-	p.usesRealDisk = true // the simulated disk would count as the nodes' memory
+	p.usesRealDisk = true   // the simulated disk would count as the nodes' memory
+	p.feedBytes = 512 << 10 // the feed's index grows until the feed is full, which takes three weeks at 32 MiB
 	p.salt.maxDelay = 100 * time.Millisecond
 	p.timings = cluster.Timings{
 		Heartbeat: time.Second, RPC: 2 * time.Second, SnapshotLogs: 500, SnapshotEvery: time.Minute, TrailingLogs: 200,
 	}
 	p.settings = []string{
 		"history_age: 6h", "history_runs: 100", "history_delay: 1m", "output_limit: 4096", "output_total: 1MiB",
-		"feed_total: 32MiB",
 	}
 	for _, j := range weekJobs() {
 		p.jobs = append(p.jobs, j.testJob)
 	}
 	return p
+}
+
+// limitFeed adds the plan's limit on the change feed to a command that deletes old history, as a small disk would.
+func (w *world) limitFeed(encoded []byte) []byte {
+	if w.plan.feedBytes == 0 {
+		return encoded
+	}
+	envelope, cmd, _ := fsm.Decode(encoded)
+	retain, ok := cmd.(*fsm.Retain)
+	if !ok {
+		return encoded
+	}
+	retain.Feed = w.plan.feedBytes
+	encoded, err := fsm.Encode(envelope, retain)
+	if err != nil {
+		w.t.Error(err)
+	}
+	return encoded
 }
 
 // usage is what the simulation holds at the end of an hour. The world has forgotten its own records by then.
