@@ -225,7 +225,8 @@ func (r *rightsRig) fillIn(route string) string {
 		route = strings.Replace(route, "{run}", r.start("{}"), 1)
 	}
 	if strings.Contains(route, "{id}") {
-		route = strings.Replace(route, "{id}", r.start(`{"at": "`+time.Now().Add(time.Hour).Format(time.RFC3339)+`"}`), 1)
+		later := time.Now().Add(time.Hour).Format(time.RFC3339)
+		route = strings.Replace(route, "{id}", r.start(`{"at": "`+later+`"}`), 1)
 	}
 	return strings.NewReplacer("{$}", "", "{job}", "j", "{job...}", "j", "{machine}", "m1", "{scope}/{name}",
 		"machine/m1", "{scope}", "all", "{token}", "new", "{node}", "n-b", "{channel}", "x", "{version}/{file}", "1/x",
@@ -248,7 +249,8 @@ func TestEveryRouteForEveryRole(t *testing.T) {
 
 				switch hasSucceeded := resp.Code < 400 && !isDenial(resp); {
 				case i < test.weakest && (!isDenial(resp) || r.countActions() != actions):
-					t.Errorf("%s %s as %q: status %d, want a denial without effect", request, test.body, role, resp.Code)
+					t.Errorf("%s %s as %q: status %d, want a denial without effect",
+						request, test.body, role, resp.Code)
 				case i < test.weakest, test.refusal != 0 && resp.Code == test.refusal:
 				case isDenial(resp), i == test.weakest && !hasSucceeded:
 					t.Errorf("%s %s as %q: status %d: %.300s", request, test.body, role, resp.Code, resp.Body)
@@ -285,7 +287,9 @@ func TestEveryRouteHasExpectedRights(t *testing.T) {
 	}
 
 	for _, route := range routes {
-		isListed := func(test rightsCase) bool { return test.route == route || strings.HasSuffix(test.route, " "+route) }
+		isListed := func(test rightsCase) bool {
+			return test.route == route || strings.HasSuffix(test.route, " "+route)
+		}
 		if !slices.ContainsFunc(expectedRights, isListed) {
 			t.Errorf("add %s to expectedRights", route)
 		}
@@ -311,7 +315,8 @@ func TestEveryWebSocketActionForEveryRole(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				go func() { _, _ = io.Copy(io.Discard, websocket.NetConn(r.t.Context(), conn, websocket.MessageText)) }()
+				answers := websocket.NetConn(r.t.Context(), conn, websocket.MessageText)
+				go func() { _, _ = io.Copy(io.Discard, answers) }()
 
 				err = wsjson.Write(r.t.Context(), conn, json.RawMessage(message))
 				time.Sleep(time.Second)

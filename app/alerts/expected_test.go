@@ -93,7 +93,9 @@ func TestRebootHidesNothingThatItsNodeReports(t *testing.T) {
 		{"files", func(_ *api.ClusterMember, h *health.HostReport) { h.Errors = 1 }, "config[ops]"},
 		{"disk", func(_ *api.ClusterMember, h *health.HostReport) { h.DiskFree = 0 }, "disk[ops]"},
 		{"certificate", func(_ *api.ClusterMember, h *health.HostReport) { h.Certificate = "old" }, "certificate[ops]"},
-		{"key", func(m *api.ClusterMember, _ *health.HostReport) { m.State, m.Problem = "unreachable", "x" }, "node[ops]"},
+		{"key", func(m *api.ClusterMember, _ *health.HostReport) {
+			m.State, m.Problem = "unreachable", "x"
+		}, "node[ops]"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

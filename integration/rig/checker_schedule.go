@@ -39,7 +39,8 @@ func (c *checker) checkTicks(job *Job) {
 		at := time.Unix(tick, 0)
 		decisions := runsByTick[tick] + len(skips[tick])
 		if c.history.skewAt(at) > 0 && runsByTick[tick] <= 1 {
-			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two
+			// runs."
 			decisions = min(decisions, 1)
 		}
 		if decisions != 1 && (decisions > 1 || !c.decisionMayBeDiscarded(at)) {
@@ -81,7 +82,8 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 		}
 		ticks += min(uncertain, max(series.Count-ticks, 0))
 		if c.history.skewAt(series.First) > 0 || c.history.skewAt(series.Last) > 0 {
-			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two
+			// runs."
 			ticks = min(ticks, series.Count)
 		}
 		if ticks != series.Count {

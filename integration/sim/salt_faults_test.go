@@ -164,7 +164,8 @@ func (s *fakeSalt) injectEvent(ev event, machine *machine) bool {
 		s.changeSources(ev, machine, func() { s.isBroken[machine.name] = !s.isBroken[machine.name] })
 	case "role":
 		s.changeSources(ev, machine, func() {
-			s.roles[machine.name] = map[string]string{wantedRole: otherRole, otherRole: wantedRole}[s.roles[machine.name]]
+			opposite := map[string]string{wantedRole: otherRole, otherRole: wantedRole}
+			s.roles[machine.name] = opposite[s.roles[machine.name]]
 		})
 	case "targets":
 		s.w.files.editTargets(ev)
