@@ -46,7 +46,8 @@ func newBurstPlan(seed uint64) *plan {
 	}
 	for i := range burstJobs {
 		p.jobs = append(p.jobs, testJob{
-			name: fmt.Sprint("job", i), seconds: fmt.Sprint(burstSecond), roleTargets: []string{"m*", roleTargets[0]}[i%2],
+			name: fmt.Sprint("job", i), seconds: fmt.Sprint(burstSecond),
+			roleTargets: []string{"m*", roleTargets[0]}[i%2],
 		})
 	}
 	return p

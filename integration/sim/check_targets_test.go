@@ -227,7 +227,8 @@ func (w *world) checkCommandsWithoutWrapper(n *node) {
 		command, recorded := commands[key], target.latest
 		switch {
 		case w.plan.usesWrapper(target.job):
-		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.IsSkipped():
+		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable,
+			recorded.State.IsSkipped():
 			if command != nil {
 				w.history.failf("G4", "%s on %s is %s, but was executed", key.run, key.machine, recorded.State)
 			}

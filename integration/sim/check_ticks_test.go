@@ -224,7 +224,8 @@ func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
 				w.history.failf("G2", "tick %d (%s) of %s has no run and no skip",
 					tick, w.history.formatTime(time.Unix(tick, 0)), period.job)
 			}
-			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two runs."
+			// docs/promises.md: "After the clock is corrected, a time can have both a skip and a run, but never two
+			// runs."
 			if ran && skipped && !w.plan.clocksJump {
 				w.history.failf("G2", "tick %d of %s has a run and is recorded as skipped", tick, period.job)
 			}

@@ -220,7 +220,9 @@ func (s *fakeSalt) runWithoutWrapper(m *machine, job salttest.Job) {
 	s.mu.Unlock()
 	w.history.logf("EXEC %s on %s without a wrapper: %s", command.run, m.name, script)
 
-	result := saltclient.Return{Code: script.exitCode, Success: script.exitCode == 0, Stdout: command.run + " " + m.name}
+	result := saltclient.Return{
+		Code: script.exitCode, Success: script.exitCode == 0, Stdout: command.run + " " + m.name,
+	}
 	hasEnded := w.sleepContext(ctx, script.duration) == nil && m.isUp() && w.bootCount(m.name) == command.boot
 	s.mu.Lock()
 	command.isRunning = false

@@ -1,7 +1,7 @@
 // Package guest has the tests that run in the virtual machine of "make test-kernel". They need the build tag "kernel".
 //
-// The tests start the node from the package's unit, with "launcher: local". They check only what commands and the kernel
-// did, and import nothing from the product, so they also run against the programs of another commit.
+// The tests start the node from the package's unit, with "launcher: local". They check only what commands and the
+// kernel did, and import nothing from the product, so they also run against the programs of another commit.
 //
 // The tests stop services, exhaust the memory and reboot, so they refuse to run on any other machine.
 package guest

@@ -7,7 +7,7 @@ import (
 )
 
 // A checker that tolerates something quotes the sentence that allows it, after the document's path and a colon. The
-// quotation leaves out Markdown's emphasis and links. If that sentence changes, the exemption has to be looked at again.
+// quotation leaves out Markdown's emphasis and links. If that sentence changes, check the exemption again.
 func TestCheckersQuoteTheManual(t *testing.T) {
 	commentBreak := regexp.MustCompile(`\n\s*// `)
 	quotation := regexp.MustCompile(`([\w/-]+\.md): "([^"\n]+)"`)
