@@ -60,7 +60,7 @@ func newWeekPlan(seed uint64) *plan {
 	p := newScenarioPlan(3, nil)
 	p.seed = seed
 	p.usesRealDisk = true   // the simulated disk would count as the nodes' memory
-	p.feedBytes = 512 << 10 // the feed's index grows until the feed is full, which takes three weeks at 32 MiB
+	p.feedBytes = 512 << 10 // the feed's index grows until the feed is full, which takes weeks at 32 MiB
 	p.salt.maxDelay = 100 * time.Millisecond
 	p.timings = cluster.Timings{
 		Heartbeat: time.Second, RPC: 2 * time.Second, SnapshotLogs: 500, SnapshotEvery: time.Minute, TrailingLogs: 200,

@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"weak"
 
 	"golang.org/x/sys/unix"
 )
@@ -86,7 +87,14 @@ func (f *File) Put(data []byte) *StoredBytes {
 		size:     len(data),
 		checksum: crc32.Checksum(data, castagnoli),
 	}
-	runtime.AddCleanup(stored, f.freeSlot, slot) // frees the slot once stored is unreachable
+	// Free the slot once stored is unreachable. A strong reference to f would prevent that, because f's callbacks can
+	// lead back to stored.
+	weakFile := weak.Make(f)
+	runtime.AddCleanup(stored, func(slot fileSlot) {
+		if file := weakFile.Value(); file != nil {
+			file.freeSlot(slot)
+		}
+	}, slot)
 	return stored
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"weak"
 )
 
 func mustOpen(t *testing.T) *File {
@@ -133,5 +134,27 @@ func waitForFreeSlots(t *testing.T, spill *File, want int) {
 			free += len(offsets)
 		}
 		spill.mu.Unlock()
+	}
+}
+
+// A node that restarts within its process drops its state, to which the file's callbacks refer.
+func TestFileDoesNotKeepItsOwnerAlive(t *testing.T) {
+	type owner struct{ stored *StoredBytes }
+	newOwner := func() weak.Pointer[owner] {
+		file, err := Open(filepath.Join(t.TempDir(), "spill"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := &owner{}
+		file.OnReadError = func(error) { o.stored = nil }
+		o.stored = file.Put([]byte("history"))
+		return weak.Make(o)
+	}
+	dropped := newOwner()
+
+	runtime.GC()
+
+	if dropped.Value() != nil {
+		t.Error("the owner is still in memory")
 	}
 }
