@@ -73,9 +73,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 		agedIndex := tracker.update(time.Now(), a.Roster.State.AppliedIndex())
 		a.agedLogIndex.Store(agedIndex)
 
-		self := a.OwnRecord()
-		if a.Roster.Lookup(self.ID) != self {
-			a.commitRecord(ctx, self)
+		if a.Roster.Lookup(a.Roster.ID) != a.OwnRecord() {
+			a.commitRecord(ctx)
 		}
 
 		if !sleep.UntilNextPoll(ctx, announceInterval) {
@@ -85,10 +84,17 @@ func (a *Announcer) Run(ctx context.Context) error {
 }
 
 // commitRecord asks the leader to store this node's record. It only logs a failure, because Run tries again.
-func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
+func (a *Announcer) commitRecord(ctx context.Context) {
 	callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 
+	// Only a current state shows whether a name is taken. After a restart, the state may still be empty.
+	isNewName := a.Roster.Lookup(a.Roster.ID).Name != a.OwnRecord().Name
+	if isNewName && a.Peers.Barrier(callCtx) != nil {
+		return
+	}
+
+	self := a.OwnRecord()
 	by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
 	_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 	if err != nil && ctx.Err() == nil {
