@@ -484,6 +484,7 @@ func TestNewEpochDisconnectsWrappers(t *testing.T) {
 			tc.t.Fatal(err)
 		}
 		defer conn.CloseNow()
+		synctest.Wait() // until the gateway has registered the connection
 		ctx, cancel := context.WithTimeout(tc.t.Context(), 2*time.Second)
 		defer cancel()
 
