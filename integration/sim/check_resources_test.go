@@ -108,7 +108,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 				// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is
 				// lost"
 				behindLost := slices.Contains(j.extraYAML, "number_of_targets: 1") && followsLostCommand(view, run)
-				if !blocked && !jobRemoved && !behindLost {
+				if !blocked && !jobRemoved && !behindLost && !w.mayMatchNoMachine(view, run) {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}

@@ -133,6 +133,18 @@ func (w *world) checkTargets(view *fsm.View) {
 	}
 }
 
+// mayMatchNoMachine reports whether each machine's role had changed, or was lost or broken, when the run was matched.
+// docs/salt.md: "a master with usable data refuses it"
+func (w *world) mayMatchNoMachine(view *fsm.View, run *saltpeter.Run) bool {
+	job, _ := view.Definition(run.Digest)
+	role := &roleRun{targets: strings.Join(job.Targets, " ")}
+	from := time.UnixMilli(run.ClaimedMillis).Add(-matchLeadTime)
+	return job.TargetType == "compound" && !slices.ContainsFunc(w.plan.machines, func(machine string) bool {
+		copies := w.salt.copiesDuring(role, machine, from, time.UnixMilli(run.EndedMillis))
+		return isAll(copies.own, wantedRole) && isAll(copies.cached, wantedRole)
+	})
+}
+
 // checkExcludedMachine checks that, while all masters answer and no refusal is in doubt, no run includes a machine that
 // has usable data, all of which excludes it.
 func (w *world) checkExcludedMachine(run *roleRun, machine string, wasMember bool) {
