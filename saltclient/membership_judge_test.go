@@ -37,6 +37,8 @@ type siteMachine struct {
 	wasUnreachable bool // a run has reported that since the machine was last up
 	hasBeenRefused bool // its minion has said no, and it has not run since
 	calmRuns       int  // since it or the masters last changed
+
+	mastersAtLastRun []string
 }
 
 type simulatedSite struct {
@@ -352,6 +354,7 @@ func (s *simulatedSite) runAndCheck() {
 		if err == nil || doAllAnswer {
 			s.checkMachine(m, run, doAllAnswer)
 		}
+		m.mastersAtLastRun = slices.Clone(m.Masters)
 		m.calmRuns++
 		if !doAllAnswer {
 			m.calmRuns = 0
@@ -427,7 +430,9 @@ func (s *simulatedSite) checkMachine(m *siteMachine, run siteRun, doAllAnswer bo
 
 	// The manual accepts that a machine leaves if its own master has a wrong copy that looks healthy.
 	isRefusedByItsMaster := s.deadMaster == "" && isRefused && slices.Contains(cachedOnItsMasters, "web")
-	mayHaveLeftWhileOff := doAllAnswer && isRefused && m.Down && (m.wasUnreachable || m.inMaintenance)
+	// DESIGN.md: "A minion that is silent or slow counts as using the master through which it was last reached".
+	hasMoved := !slices.Equal(m.Masters, m.mastersAtLastRun)
+	mayHaveLeftWhileOff := doAllAnswer && isRefused && m.Down && (m.wasUnreachable || m.inMaintenance || hasMoved)
 	if isMember && hasRole && !isRefusedByItsMaster && !mayHaveLeftWhileOff {
 		s.check(m, isInRun, "it has its role, and has dropped out")
 	}
