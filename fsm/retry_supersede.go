@@ -37,7 +37,7 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 		// If the newer run skipped busy machines, r may still have to retry those. Clusters that haven't activated
 		// Rules5 don't check this.
 		skippedBusyMachines := newer.Counts[saltpeter.Overlapping] > 0
-		if skippedBusyMachines && s.rulesActive(judgesFullRunsByTargets) {
+		if skippedBusyMachines && s.rulesActive(findsFullRunsByTargets) {
 			continue
 		}
 		if s.supersedesRetries(newer) {
@@ -67,7 +67,7 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 // manual runs whose machines have not been selected yet.
 func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
-	if !s.rulesActive(judgesFullRunsByTargets) {
+	if !s.rulesActive(findsFullRunsByTargets) {
 		return false
 	}
 

@@ -106,7 +106,7 @@ const (
 	// A retry or rerun has the trigger of its original run.
 	inheritsTrigger
 	// Skipped machines don't help a run to be a full run, or to supersede retries.
-	judgesFullRunsByTargets
+	findsFullRunsByTargets
 	// A rerun on number_of_targets machines overlaps with runs on any machine.
 	blocksFullRerunsEverywhere
 	// With number_of_targets, only as many machines fail as are lacking.

@@ -14,7 +14,7 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	// A job with number_of_targets needs only that many machines, so a run on enough named machines is a full run too.
 	machineCount := len(r.Machines)
 	// Clusters that haven't activated Rules5 count all named machines, even skipped ones.
-	if s.rulesActive(judgesFullRunsByTargets) {
+	if s.rulesActive(findsFullRunsByTargets) {
 		// Count only the machines that can run the command. There are none until r has its targets.
 		notSkipped := r.Counts.Total() - r.Counts.Skipped()
 		machineCount = min(r.Selected, notSkipped)

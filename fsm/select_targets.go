@@ -64,7 +64,7 @@ func (a *applier) selectTargets(r *run) {
 
 	// A run that does all of the job's work makes pending retries unnecessary. For a run on named machines, that is
 	// known only now. Clusters that haven't activated Rules5 decide it when the run is created.
-	if len(r.Machines) > 0 && a.s.rulesActive(judgesFullRunsByTargets) {
+	if len(r.Machines) > 0 && a.s.rulesActive(findsFullRunsByTargets) {
 		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
 	}
 

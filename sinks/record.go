@@ -71,7 +71,7 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return err
 }
 
-// droppedEventCount returns the number of events that a gapEvent stands for.
+// droppedEventCount returns the number of events that a gapEvent represents.
 func droppedEventCount(gap *saltpeter.Event) int { return gap.Code }
 
 func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {

@@ -47,7 +47,7 @@ var scenes = []scene{
 	{"patch-night", patchAndRebootEveryHost}, // late, because reboots hold back messages for five minutes
 	{"all-down", stopAllNodes},
 	{"lost-majority", recoverAndBootLostHosts},
-	{"foreign-restore", restoreBesideOldCluster},
+	{"foreign-restore", restoreWhileOldClusterRuns},
 	{"quickstart", growFromQuickstart},
 	{"upgrade", upgradeAndGoBack}, // must be last, because it leaves the last release installed
 }

@@ -87,8 +87,8 @@ func removeNodeWithoutReplacement(r *rig) {
 		"code=0; (%s --timeout 5s%s) || code=$?; test $code = 2", condition[1], condition[2]))
 }
 
-// restoreBesideOldCluster restores a backup into a new cluster on salt-3, while the other two nodes keep running.
-func restoreBesideOldCluster(r *rig) {
+// restoreWhileOldClusterRuns restores a backup into a new cluster on salt-3, while the other two nodes keep running.
+func restoreWhileOldClusterRuns(r *rig) {
 	const paths = "/var/lib/saltpeter /var/log/saltpeter /etc/saltpeter-node.yaml"
 	r.run("salt-3", `spctl snapshot save --force drill.backup; systemctl stop saltpeter
 		for path in `+paths+`; do mv $path $path.kept; done

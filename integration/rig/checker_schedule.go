@@ -125,7 +125,7 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 // mayHaveMissedTick reports whether a skewed clock, an outage or an overloaded host explains why the job's tick at the
 // given time was skipped as missed.
 func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
-	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+	// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 	if c.history.skewAt(at) > 0 {
 		return true
 	}

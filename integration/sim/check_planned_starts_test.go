@@ -67,7 +67,7 @@ func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, 
 		w.history.failf("G1", "%s has the runs %v", p.key, ids)
 	}
 	// Also compare the real time, unless clocks jump.
-	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+	// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 	for _, entry := range log {
 		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r saltpeter.Run) bool { return r.Key == p.key })
 		if early := p.at.Sub(entry.appliedAt); createsRun && early > w.plan.maxClockOffset && !w.plan.clocksJump {

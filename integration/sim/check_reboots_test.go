@@ -174,7 +174,7 @@ func (turn *rebootTurn) checkBatchSize(all []*rebootTurn) {
 
 // compareRebootOutput checks that the frames hold the output of execs, in order (G3). The end of a step's output may be
 // missing only if its wrapper died or was cut off, or if the cluster gave up on the machine during that step.
-// docs/promises.md: "Output that hasn't reached a node is lost if its wrapper dies or its machine goes down."
+// docs/promises.md: "Output that hasn't reached a node can be lost if its wrapper dies or its machine goes down."
 func (w *world) compareRebootOutput(target *targetHistory, execs []*execution, frames []outlog.Frame) {
 	wasCutOff := slices.ContainsFunc(w.plan.events, func(ev event) bool {
 		isOnMachine := w.machines[ev.choice1%uint64(len(w.machines))].name == target.machine

@@ -116,7 +116,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
 				early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis))
-				// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+				// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 				tooEarly := early > 2*w.plan.maxClockOffset && !w.plan.clocksJump
 				if j.startWithin == 0 || tooEarly {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)

@@ -99,7 +99,7 @@ func (w *world) checkSplay() {
 	histories := w.historiesByTarget()
 	for key, exec := range w.executionsByTarget() {
 		target, splay := histories[key], splayByJob[exec.spec.Job]
-		// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+		// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 		if splay == 0 || target == nil || w.plan.clocksJump {
 			continue
 		}

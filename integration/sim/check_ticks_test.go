@@ -104,7 +104,7 @@ func (w *world) applyRevision(
 	active := map[string]bool{}
 	for _, jobDigest := range revision.Jobs {
 		optionalUntil := max(revisionTick, committedAt.Add(w.plan.maxClockOffset).Unix()+1)
-		// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+		// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 		if w.plan.clocksJump {
 			optionalUntil = max(optionalUntil, lastDecided[jobDigest.Name])
 		}
@@ -187,7 +187,7 @@ func (w *world) checkAndAddClaim(
 	if millis < claim.Tick*1000 {
 		w.history.failf("G7", "tick %d of %s was claimed at %d ms", claim.Tick, claim.Job, millis)
 	}
-	// docs/promises.md: "While a clock is wrong, starts can be early, late or missed."
+	// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 	if early := time.Unix(claim.Tick, 0).Sub(entry.appliedAt); early > w.plan.maxClockOffset && !w.plan.clocksJump {
 		w.history.failf("G7", "tick %d of %s was claimed %s before its time", claim.Tick, claim.Job, early)
 	}

@@ -55,7 +55,7 @@ func (j *jobChecker) isRepeat(previous, m *message) bool {
 	isMarkEnd := func(mark *period) bool { return between.contains(mark.to) }
 	// For a suspended failure, docs/notifications.md: "it is set aside, and reported again after the maintenance"
 	isWindowEnd := func(w *window) bool { return j.deadline(w.to) >= m.at && between.contains(w.to) }
-	// docs/notifications.md: "A channel that you add is told of the open problems."
+	// docs/notifications.md: "A channel that you add gets the open problems."
 	lacksChannel := func(keys *jobKeys) bool { return !slices.Contains(keys.channels, m.channel) }
 	if j.anyKeys(between, lacksChannel) || slices.ContainsFunc(j.marks, isMarkEnd) ||
 		slices.ContainsFunc(j.windows, isWindowEnd) {
@@ -98,7 +98,7 @@ func (j *jobChecker) checkMessageCount(channel string) {
 
 // mayWorsen reports whether a failure on the machine may have become news again during p, because a start got further
 // there than the failed ones before it: to a machine that had been spared, or to the command on one that had been down.
-// docs/notifications.md: "It is also reported again if it gets worse, as when a machine that was down fails the
+// docs/notifications.md: "A failure that gets worse is reported again, as when a machine that was down fails the
 // command."
 func (j *jobChecker) mayWorsen(machine string, p period) bool {
 	progress := map[outcome]int{spared: 1, off: 2, lost: 2, interrupted: 2, notStarted: 3, failed: 4}
