@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/app/member"
 )
 
 // voterMessages returns the types of the messages about too few voters that were due to the channels.
@@ -59,25 +58,33 @@ func TestShrunkClusterIsReportedAfterAnHour(t *testing.T) {
 	})
 }
 
-func TestMemberCannotTakeAnothersName(t *testing.T) {
+// rename restarts a node under another name, and waits until all nodes know it by that name.
+func (tc *testCluster) rename(id, name string) {
+	tc.stop(id)
+	tc.adjustOptions = func(_ string, o *Options) { o.Node.Name = name }
+	tc.start(id)
+	for _, node := range tc.nodes {
+		waitFor(tc.t, "the new name of "+id, func() bool { return node.roster.NameOf(id) == name })
+	}
+}
+
+func TestMembersSwapNames(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
-		time.Sleep(10 * time.Second)
-		tc.stop("c")
-		tc.adjustOptions = func(_ string, o *Options) { o.Node.Name = "n-b" }
-
-		tc.start("c")
-		time.Sleep(20 * time.Second)
-
-		if name := tc.nodes["a"].roster.NameOf("c"); name != "n-c" {
-			tc.t.Errorf("the others know the node as %s, want n-c", name)
+		hasWarning := func() bool {
+			health, _ := tc.leader().members.Health(tc.t.Context())
+			return strings.Contains(fmt.Sprint(health.Checks), "two members have this name")
 		}
-		health, _ := tc.nodes["c"].members.Health(tc.t.Context())
-		if text := fmt.Sprint(health.Checks); !strings.Contains(text, "two members have this name") {
-			tc.t.Errorf("health = %s, want a warning about the name", text)
-		}
-		_, err := tc.nodes["c"].admitter.Remove(tc.t.Context(), member.AdminRequest{Node: "n-b"})
+
+		tc.rename("c", "n-b")
+
+		waitFor(tc.t, "a warning about the name", hasWarning)
+		_, err := tc.leader().members.Remove(tc.t.Context(), saltpeter.Actor{}, "n-b", true)
 		if err == nil || !strings.Contains(err.Error(), "several members") {
 			tc.t.Errorf("removal = %v, want a refusal of the ambiguous name", err)
 		}
+
+		tc.rename("b", "n-c")
+
+		waitFor(tc.t, "the end of the warning", func() bool { return !hasWarning() })
 	})
 }

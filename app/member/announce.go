@@ -1,11 +1,9 @@
 package member
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"os"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -48,10 +46,6 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	self.Gateway = facts.Gateway
 	self.Files = facts.Files
 	self.Salt = facts.Salt
-	hasSameName := func(n fsm.NodeRecord) bool { return n.Name == self.Name && n.ID != self.ID }
-	if slices.ContainsFunc(a.Roster.State.View().Nodes(), hasSameName) {
-		self.Name = cmp.Or(a.Roster.Lookup(self.ID).Name, self.Name) // the others keep using its former name
-	}
 
 	// An older leader would drop this field. The stored record would then never match, and Run would send it forever.
 	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {
@@ -73,8 +67,9 @@ func (a *Announcer) Run(ctx context.Context) error {
 		agedIndex := tracker.update(time.Now(), a.Roster.State.AppliedIndex())
 		a.agedLogIndex.Store(agedIndex)
 
-		if a.Roster.Lookup(a.Roster.ID) != a.OwnRecord() {
-			a.commitRecord(ctx)
+		self := a.OwnRecord()
+		if a.Roster.Lookup(self.ID) != self {
+			a.commitRecord(ctx, self)
 		}
 
 		if !sleep.UntilNextPoll(ctx, announceInterval) {
@@ -84,17 +79,10 @@ func (a *Announcer) Run(ctx context.Context) error {
 }
 
 // commitRecord asks the leader to store this node's record. It only logs a failure, because Run tries again.
-func (a *Announcer) commitRecord(ctx context.Context) {
+func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
 	callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 
-	// Only a current state shows whether a name is taken. After a restart, the state may still be empty.
-	isNewName := a.Roster.Lookup(a.Roster.ID).Name != a.OwnRecord().Name
-	if isNewName && a.Peers.Barrier(callCtx) != nil {
-		return
-	}
-
-	self := a.OwnRecord()
 	by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
 	_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 	if err != nil && ctx.Err() == nil {
