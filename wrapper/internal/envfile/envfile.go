@@ -191,7 +191,7 @@ func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 	var value strings.Builder
 	if err := f.expandWordParts(&value, assign.Value.Parts, unquoted); err != nil {
 		f.invalidateVarsAssignedInWord(assign.Value)
-		return variableValue{err: errorAtLine(assign, err.Error())}
+		return variableValue{err: fmt.Errorf("line %d: %w", assign.Pos().Line(), err)}
 	}
 	return variableValue{value: value.String()}
 }

@@ -107,8 +107,9 @@ func TestLookupRejectsUnsupportedSyntax(t *testing.T) {
 }
 
 func TestParseLimitsExpansion(t *testing.T) {
-	if got, err := lookup("KEY=x\n"+strings.Repeat("KEY=$KEY$KEY\n", 100), "KEY"); err == nil {
-		t.Errorf("got %d bytes, want an error", len(got))
+	got, err := lookup("KEY=x\n"+strings.Repeat("KEY=$KEY$KEY\n", 100), "KEY")
+	if err == nil || !strings.Contains(err.Error(), "more than 4 MiB") {
+		t.Errorf("got %d bytes and %v, want an error that names the limit", len(got), err)
 	}
 }
 

@@ -71,13 +71,13 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 		return errUnsupportedExpansion
 	}
 	v, ok := f.variables[ref.Param.Value]
+	// f.expanded counts the bytes that all references in the file have produced so far.
+	if f.expanded+len(v.value) > maxExpandedBytes || errors.Is(v.err, errTooLarge) {
+		return errTooLarge
+	}
 	hasKnownValue := ok && v.err == nil
 	if !hasKnownValue {
 		return errUnknownVariable
-	}
-	// f.expanded counts the bytes that all references in the file have produced so far.
-	if f.expanded+len(v.value) > maxExpandedBytes {
-		return errTooLarge
 	}
 	f.expanded += len(v.value)
 	out.WriteString(v.value)
