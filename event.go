@@ -143,7 +143,7 @@ func (t EventType) String() string {
 // Event is one record in the change feed. Its sequence number is the same on every node.
 //
 // Some types of event store other facts in Run, Code, Counted and Name. Read those through the methods, each of which
-// is meaningful only for the events that it names. Give a new fact a field of its own.
+// is meaningful only for the events that it names. Add a field for each new fact.
 type Event struct {
 	Seq    uint64    `cbor:"1,keyasint"`
 	Millis int64     `cbor:"2,keyasint"`

@@ -36,7 +36,7 @@ func startNode(t *testing.T, opts Options) (*App, func()) {
 	}
 }
 
-// waitFor polls condition for up to 20 seconds of real time. It is for tests that use real sockets and disks.
+// waitFor polls condition for up to 20 seconds, which are simulated inside a synctest bubble.
 func waitFor(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {

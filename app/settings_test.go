@@ -176,6 +176,34 @@ func TestEveryNodeChecksPushedPaths(t *testing.T) {
 	})
 }
 
+func TestRestrictedPreviewLooksUpNoPath(t *testing.T) {
+	path := t.TempDir() + "/url"
+	if err := os.WriteFile(path, []byte("http://127.0.0.1:1/"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chmod(path, 0o644); err != nil { // whatever the umask is
+		t.Fatal(err)
+	}
+	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
+		a := tc.leader()
+		push := pushOfSettings(a, "saltpeter_notify: {ops: {webhook_file: "+path+"}}")
+		push.DryRun = true
+		for _, isRestricted := range []bool{false, true} {
+			push.Restricted = isRestricted
+
+			problems := mustPush(tc.t, a, push).Problems
+
+			revealsMode := slices.ContainsFunc(problems, func(p saltpeter.Problem) bool {
+				return strings.Contains(p.Hint, "chmod")
+			})
+			if revealsMode == isRestricted {
+				t.Errorf("restricted = %v: problems = %v, want the file's mode only for admins", isRestricted, problems)
+			}
+		}
+	})
+}
+
 func TestRestrictedPreviewConfirmsNoSecret(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)

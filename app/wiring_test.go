@@ -159,9 +159,6 @@ func TestNodeSetsEveryOption(t *testing.T) {
 			t.Errorf("optionFinder no longer reaches %s", name)
 		}
 	}
-	if testing.Verbose() {
-		t.Log(len(finder.isSet), slices.Sorted(maps.Keys(finder.isSet)))
-	} //DEBUG
 }
 
 // countGoroutinesByFunction returns how many goroutines of the caller's synctest bubble are inside each function.
@@ -522,7 +519,7 @@ func TestRecoveryRecordsSkippedTimes(t *testing.T) {
 	}
 }
 
-// The other nodes judge a node by these two. The exceptions describe faults, or work in progress.
+// Other nodes rely on a node's record and health report. The fields that may be unset describe faults or pending work.
 func TestLeaderDescribesItself(t *testing.T) {
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
@@ -633,7 +630,7 @@ func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
 	})
 }
 
-// A disk that isn't mounted looks like this, and the only node would give up what is still on it.
+// The output may be on a disk that isn't mounted. If the only node started, it would record that output as lost.
 func TestNewRejectsOnlyNodeWithoutItsOutput(t *testing.T) {
 	_, node := setUpNode(t)
 	mustNew(t, node).Close()
@@ -697,4 +694,23 @@ func TestNewRejectsStandaloneNodeWithLostLog(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "log of this node is gone") {
 		t.Errorf("New = %v, want an error about the lost log", err)
 	}
+}
+
+// Only --force gives up the output of which a dead member has the only copy.
+func TestRemovalWithoutForceKeepsCopies(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		admitter, errOnlyCopy := *tc.leader().admitter, errors.New("it has the only copy")
+		admitter.KeepCopies = func(_ context.Context, _ cluster.Member, force bool) error {
+			if force {
+				return nil
+			}
+			return errOnlyCopy
+		}
+
+		_, err := admitter.Remove(tc.t.Context(), member.AdminRequest{Node: tc.anyFollower()})
+
+		if !errors.Is(err, errOnlyCopy) {
+			tc.t.Errorf("Remove = %v, want a refusal", err)
+		}
+	})
 }

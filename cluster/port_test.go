@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,52 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A copy of a data directory can be dialed by address too. It must not be allowed to request votes because of that.
+func TestOnlyMemberThatDialsByIDConfirmsNode(t *testing.T) {
+	for name, tt := range map[string]struct {
+		clusterID, fromID, toID string
+		wantConfirmed           bool
+	}{
+		"member, by ID":      {"test", "b", "a", true},
+		"member, by address": {"test", "b", anyNodeID, false},
+		"another node meant": {"test", "b", "c", false},
+		"no member":          {"test", "x", "a", false},
+		"another cluster":    {"other", "b", "a", false},
+	} {
+		port := &peerPortMux{
+			selfID: "a", clusterID: "test", addrState: &addressConfirmationState{},
+			acceptsPeer: func(id string) bool { return id == "b" },
+		}
+		header := connectionHeader{kind: connKindLink, clusterID: tt.clusterID, fromID: tt.fromID, toID: tt.toID}
+
+		err := port.checkConnectionHeader(header, "")
+
+		if got := port.addrState.reachedByPeer.Load(); got != tt.wantConfirmed {
+			t.Errorf("%s: confirmed = %v, want %v; error: %v", name, got, tt.wantConfirmed, err)
+		}
+	}
+}
+
+func TestPortRefusesOtherMemberAtAnAddress(t *testing.T) {
+	ring, err := keys.NewKeyring(keys.Generate())
+	if err != nil {
+		t.Fatal(err)
+	}
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a", "b", "c")
+		tc.keyring = ring
+		a := tc.start("a")
+		tc.start("b")
+		defer tc.stopAll()
+
+		_, err := a.port.connect(t.Context(), connKindLink, "c", "b:8890")
+
+		if err == nil || !strings.Contains(err.Error(), "was dialed") {
+			t.Errorf("connect = %v, want the certificate of b refused", err)
+		}
+	})
 }
 
 func TestPortRejectsOtherKeysAndPlainText(t *testing.T) {

@@ -76,7 +76,8 @@ func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping boo
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
-// TestAccessMatrix checks the status for every combination of listener, credential and route.
+// TestAccessMatrix combines every listener and kind of credential with a sample of routes. TestEveryRouteForEveryRole
+// in package app covers all routes.
 func TestAccessMatrix(t *testing.T) {
 	routes := []struct {
 		request, body    string

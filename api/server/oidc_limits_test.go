@@ -51,6 +51,12 @@ func trySignIn(t *testing.T, issuer string) (page, log string) {
 	n.Configure(func(settings *saltpeter.Settings) {
 		settings.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter"}
 	})
+	return trySignInOnNode(t, n)
+}
+
+// trySignInOnNode is trySignIn for a configured node. It uses the nonce as the code, so that the provider learns it.
+func trySignInOnNode(t *testing.T, n *apitest.Node) (page, log string) {
+	t.Helper()
 	var lines bytes.Buffer
 	s, err := server.New(server.Config{Node: n, Now: time.Now, Log: slog.New(slog.NewTextHandler(&lines, nil))})
 	if err != nil {
@@ -59,8 +65,8 @@ func trySignIn(t *testing.T, issuer string) (page, log string) {
 	recorder := httptest.NewRecorder()
 	s.Handler(server.OriginNetwork).ServeHTTP(recorder, httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc", nil))
 	if to, err := recorder.Result().Location(); err == nil {
-		state := to.Query().Get("state")
-		callback := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+state, nil)
+		query := "code=" + to.Query().Get("nonce") + "&state=" + to.Query().Get("state")
+		callback := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?"+query, nil)
 		callback.AddCookie(recorder.Result().Cookies()[0])
 		recorder = httptest.NewRecorder()
 		s.Handler(server.OriginNetwork).ServeHTTP(recorder, callback)

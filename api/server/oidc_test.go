@@ -65,6 +65,13 @@ func startProviderWithClaims(t *testing.T, claims map[string]any) (site string, 
 			}
 		})
 	})
+	s.Mount("POST /ui/login", func(server.Origin) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if err := s.SignIn(w, r, r.FormValue("token")); err != nil {
+				http.Error(w, err.Error(), http.StatusUnauthorized)
+			}
+		})
+	})
 	web := httptest.NewServer(s.Handler(server.OriginNetwork))
 	t.Cleanup(web.Close)
 	storage.RegisterClients(storage.WebClient("saltpeter", "hush", web.URL+"/ui/oidc/callback"))

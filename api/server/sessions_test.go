@@ -68,6 +68,15 @@ func TestSignOutRevokesSession(t *testing.T) {
 	if names := activeTokenNames(t, n); len(names) != 1 {
 		t.Errorf("active tokens = %v, want a pasted token to survive signing out", names)
 	}
+
+	signIn(t, browser, site, "test-user2")
+	resp, err := browser.PostForm(site+"/ui/login", url.Values{"token": {secret}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text, names := mustReadBody(t, resp), activeTokenNames(t, n); len(names) != 1 {
+		t.Errorf("active tokens = %v, want a pasted token to end the session: %s", names, text)
+	}
 }
 
 // Old sessions are revoked to make space for newer sessions, the same user's first, and for tokens that admins create.

@@ -3,6 +3,7 @@ package documents
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -80,5 +81,48 @@ func TestNewCAFileChangesDestinations(t *testing.T) {
 	}
 	if search == newSearchServerConfig("s", "i", access) {
 		t.Error("the search server keeps its old CA")
+	}
+}
+
+func TestHTTPClientFollowsNoRedirect(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/moved" {
+			http.Redirect(w, r, "/moved", http.StatusTemporaryRedirect)
+		}
+	}))
+	defer server.Close()
+	client, err := newHTTPClient(&saltpeter.SearchAccess{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	resp, err := client.Post(server.URL, "text/plain", strings.NewReader("message"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+
+	if resp.StatusCode != http.StatusTemporaryRedirect {
+		t.Errorf("got %s from %s, want the redirect itself", resp.Status, resp.Request.URL)
+	}
+}
+
+func TestHTTPClientVerifiesCertificateUnlessInsecure(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.StartTLS()
+	defer server.Close()
+	for _, isInsecure := range []bool{false, true} {
+		client, err := newHTTPClient(&saltpeter.SearchAccess{Insecure: isInsecure})
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := client.Get(server.URL)
+		if err == nil {
+			_ = resp.Body.Close()
+		}
+		if (err == nil) != isInsecure {
+			t.Errorf("insecure = %v: error = %v", isInsecure, err)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -196,6 +197,28 @@ type writerFunc func([]byte)
 
 func (f writerFunc) Write(b []byte) (int, error) { f(b); return len(b), nil }
 
+func TestForeignRestoreIsForeignInItsPreviewToo(t *testing.T) {
+	_, data, _ := newFakeBackupServer(t)
+	path := filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		if r.Method == http.MethodPut && r.URL.Query().Get("foreign") != "true" {
+			w.WriteHeader(http.StatusConflict)
+		}
+		_, _ = io.WriteString(w, `{"cluster": "c", "reached": 1, "members": 1}`)
+	}))
+	defer node.Close()
+
+	code, _, errs := runSpctl(t.Context(), apitest.New(), node.URL, nil, "snapshot", "restore", path, "--foreign", "-y")
+
+	if code != 0 {
+		t.Errorf("exit %d: %s", code, errs)
+	}
+}
+
 func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
 	addr, data, _ := newFakeBackupServer(t)
 	path := filepath.Join(t.TempDir(), "backup")
@@ -206,6 +229,27 @@ func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
 	for _, want := range []string{"pushed configuration becomes active", "delete about 12 runs from the restored"} {
 		if code != 0 || !strings.Contains(errs, want) {
 			t.Errorf("exit %d, want %q in\n%s", code, want, errs)
+		}
+	}
+}
+
+func TestSnapshotSaveSendsItsFlags(t *testing.T) {
+	_, data, _ := newFakeBackupServer(t)
+	var query atomic.Value
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query.Store(r.URL.RawQuery)
+		_, _ = w.Write(data)
+	}))
+	defer node.Close()
+
+	for flag, want := range map[string]string{
+		"--force": "", "--with-output": "output=true", "--stale": "consistency=stale",
+	} {
+		for _, path := range []string{filepath.Join(t.TempDir(), "backup"), "-"} {
+			code, _, errs := runSpctl(t.Context(), apitest.New(), node.URL, nil, "snapshot", "save", path, flag)
+			if got := query.Load(); code != 0 || got != want {
+				t.Errorf("save %s %s: exit %d, query %q, want 0 and %q: %s", path, flag, code, got, want, errs)
+			}
 		}
 	}
 }

@@ -228,6 +228,27 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 	}
 }
 
+func TestEmailWithTLSRefusesServerWithoutIt(t *testing.T) {
+	backend := &smtpBackend{received: map[string][]string{}}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := smtp.NewServer(backend)
+	go func() { _ = server.Serve(ln) }()
+	defer server.Close()
+	e := &Email{
+		Server: ln.Addr().String(), From: "saltpeter@sp-1", To: []string{"ops@example.org"},
+		TLS: &tls.Config{MinVersion: tls.VersionTLS12},
+	}
+
+	err = e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
+
+	if err == nil || !strings.Contains(err.Error(), "STARTTLS") {
+		t.Errorf("Send = %v, want an error about STARTTLS", err)
+	}
+}
+
 // With TLS, the client authenticates with PLAIN or LOGIN even if the server offers other mechanisms. Without TLS, the
 // error explains that TLS is required.
 func TestEmailAuthMechanisms(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -50,5 +51,16 @@ func TestPrepareReportsDirectoryOutage(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+// An ID that is left out is 0, which means root. Only root can start a process with the credential to see its effect.
+func TestCredentialHasAllIDsOfAccount(t *testing.T) {
+	account := userAccount{UID: 1001, GID: 1002, Groups: []int{1003, 1004}}
+
+	got := account.credential()
+
+	if got.Uid != 1001 || got.Gid != 1002 || !slices.Equal(got.Groups, []uint32{1003, 1004}) || got.NoSetGroups {
+		t.Errorf("credential = %+v, want the IDs of %+v", got, account)
 	}
 }
