@@ -18,12 +18,11 @@ jobs:
           - mutations
           - fuzz SECONDS=60
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300 # longer than the targets' own limits, which print where a test hangs
     container:
       image: golang:1.26-bookworm
-      options: --privileged --init --volume /dev:/dev # some mutations are caught only with root and a real disk
+      options: --init
     env:
-      INSTALL_MISSING: "1"
       ARGUMENTS: ${{ matrix.arguments }}
     steps:
       - uses: actions/checkout@v6
@@ -31,7 +30,9 @@ jobs:
       - shell: bash
         run: |
           read -ra arguments <<< "${ARGUMENTS/FIRST/$(date -u +%y%m%d)0000}"
-          make "${arguments[@]}" || { echo "::error::To repeat this, run: make ${arguments[*]}"; exit 1; }
+          repeat="make ${arguments[*]}"
+          [ "${arguments[0]}" != fuzz ] || repeat="make test, with the artifact fuzz-inputs unpacked into the checkout"
+          make "${arguments[@]}" || { echo "::error::To repeat this, run: $repeat"; exit 1; }
       # The fuzzer saves an input that failed in its package, where "go test" repeats it.
       - if: failure() && startsWith(matrix.arguments, 'fuzz')
         uses: actions/upload-artifact@v5

@@ -321,21 +321,16 @@ func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
 		// docs/states.md: "unreachable: the machine never responded."
 		return c.minionMayHaveBeenDown(target.Machine, run)
 	case "not-started":
-		// For lockfile, docs/jobs.md: "If another job has locked the same file, the command doesn't start."
-		if c.stoppedAfterFailures(job, run, target) || c.retryHadToSkip(run, target) || job.Lockfile != "" {
+		if c.stoppedAfterFailures(job, run, target) || c.retryHadToSkip(run, target) {
 			return true
 		}
 		// docs/states.md: "If a machine stops answering before its grant, the command certainly didn't run."
 		if c.minionMayHaveBeenDown(target.Machine, run) { // a minion that is killed forgets the launches it has queued
 			return true
 		}
-		if job.AllowOverlap {
-			return false
-		}
-		// The job's lock may be held by a command from an earlier epoch, or by a command whose wrapper was killed.
 		// docs/states.md: "the command never ran, for example because another command held its lock file"
-		return c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run) ||
-			c.anyWrapperWasKilled(job.Name, target.Machine)
+		return c.lockMayHaveBeenHeld(job, target.Machine, run) ||
+			(!job.AllowOverlap && c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run))
 	default:
 		return false
 	}
@@ -406,19 +401,28 @@ func (c *checker) timedOutBeforeCrash(job *Job, run *Run, target *Target, execut
 	return target.State == "lost" && job.Timeout > 0 && slices.ContainsFunc(c.KilledStandbyWrappers, isAfterDeadline)
 }
 
-// anyWrapperWasKilled reports whether wrapperWasKilled is true for any run of the job on this machine.
-func (c *checker) anyWrapperWasKilled(job, machine string) bool {
-	for i := range c.runs {
-		if c.runs[i].Job != job {
-			continue
+// lockMayHaveBeenHeld reports whether another run may have held the job's lock on the machine during run. The holder is
+// a job with the same lockfile, or a command of this job that has outlived its wrapper.
+// For lockfile, docs/jobs.md: "If another job has locked the same file, the command doesn't start."
+func (c *checker) lockMayHaveBeenHeld(job *Job, machine string, run *Run) bool {
+	return slices.ContainsFunc(c.runs, func(holder Run) bool {
+		i := slices.IndexFunc(c.Targets[holder.ID], func(t Target) bool { return t.Machine == machine })
+		holderJob := c.jobsByName[holder.Job]
+		if i < 0 || holderJob == nil || holder.ID == run.ID || holder.Claimed.After(run.endedOr(time.Now())) {
+			return false
 		}
-		for _, target := range c.Targets[c.runs[i].ID] {
-			if target.Machine == machine && c.wrapperWasKilled(&c.runs[i], &target) {
-				return true
-			}
+		wasKilled := c.wrapperWasKilled(&holder, &c.Targets[holder.ID][i])
+		executions := c.executions[TargetKey{holder.ID, machine}]
+		heldUntil := holder.endedOr(time.Now())
+		if len(executions) > 0 && executions[0].end != nil {
+			_, commandEnd := executions[0].Times()
+			heldUntil = maxTime(heldUntil, commandEnd)
 		}
-	}
-	return false
+		sharesLockfile := job.Lockfile != "" && holderJob.Lockfile == job.Lockfile && holderJob != job
+		mayHold := wasKilled && holderJob == job && !job.AllowOverlap ||
+			sharesLockfile && (wasKilled || len(executions) > 0)
+		return mayHold && heldUntil.Add(maxClaimDelay).After(*run.Claimed)
+	})
 }
 
 // checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command

@@ -92,7 +92,7 @@ func (c *checker) checkDependentRuns(job *Job) {
 			continue
 		}
 		count := started[run.ID]
-		isMissing := count == 0 && run.State == "ok" && !c.hasCorrectedResult(run) && !c.skippedFailingMachine(run)
+		isMissing := count == 0 && run.State == "ok" && !c.wasOvertaken(run) && !c.skippedFailingMachine(run)
 		if count > 1 || isMissing {
 			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it",
 				run.ID, run.State, job.Name, count)
@@ -102,7 +102,7 @@ func (c *checker) checkDependentRuns(job *Job) {
 
 // skippedFailingMachine reports whether the run left out a busy machine whose last result for the job was a failure
 // when the run ended.
-// docs/chains.md: "A start that skips a busy machine starts nothing while the job is failing there."
+// docs/chains.md: "verify doesn't start if backup has skipped a busy machine on which it is failing."
 func (c *checker) skippedFailingMachine(run *Run) bool {
 	return slices.ContainsFunc(c.Targets[run.ID], func(skipped Target) bool {
 		if skipped.State != "overlap" {
@@ -122,9 +122,11 @@ func (c *checker) skippedFailingMachine(run *Run) bool {
 	})
 }
 
-// hasCorrectedResult reports whether one of the run's machines was given up as lost, and later reported its real
-// result. The run may have become ok only then.
-// docs/chains.md: "Once a newer full start has a result, a late result of an older one starts nothing."
-func (c *checker) hasCorrectedResult(run *Run) bool {
-	return slices.ContainsFunc(c.Targets[run.ID], func(target Target) bool { return target.Replaced })
+// wasOvertaken reports whether one of the run's machines was given up as lost and later reported its real result, and
+// the job has a newer run.
+// docs/chains.md: "Nor does it start for a late result, if a newer full start already has its result."
+func (c *checker) wasOvertaken(run *Run) bool {
+	isNewer := func(other Run) bool { return other.Job == run.Job && other.Claimed.After(*run.Claimed) }
+	return slices.ContainsFunc(c.Targets[run.ID], func(target Target) bool { return target.Replaced }) &&
+		slices.ContainsFunc(c.runs, isNewer)
 }

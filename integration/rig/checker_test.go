@@ -118,6 +118,15 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a skip for maintenance without one", "G2",
 			func(e *Evidence) { e.history.windows, e.skips["a"][0].Reason = nil, "maintenance" }},
 		{"an overlap skip of a job that may overlap", "G2", func(e *Evidence) { e.jobs[0].AllowOverlap = true }},
+		{"not started for a lockfile that nobody held", "start", func(e *Evidence) {
+			delete(e.executions, key)
+			e.jobs[0].Lockfile, e.Targets["a_10"][0].State = "shared.lock", "not-started"
+		}},
+		{"not started long after a command has outlived its wrapper", "start", func(e *Evidence) {
+			delete(e.executions, TargetKey{"a_30", "m1"})
+			e.KilledWrappers[TargetKey{"L1", "m1"}] = true
+			e.runs[0].Ended, e.Targets["a_30"][0].State = atSecond(25), "not-started"
+		}},
 		{"a run at a second that is not due", "G2", func(e *Evidence) { e.runs[0].Scheduled = atSecond(11) }},
 		{"a start before the tick", "G2",
 			func(e *Evidence) { e.executions[key][0].Start.unixNano = atSecond(9.9).UnixNano() }},

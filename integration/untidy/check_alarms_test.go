@@ -147,7 +147,8 @@ func (j *jobChecker) checkCause(m *message) {
 // checkFailureIsCertain checks that a start which is reported as failed could no longer succeed by itself.
 func (j *jobChecker) checkFailureIsCertain(m *message, s *start) {
 	a := s.last()
-	// docs/notifications.md: "An edit, or the late result of a lost machine, can still cause a retry after that."
+	// docs/notifications.md: "An edit, or the late result of a lost machine, can still cause a retry after the
+	// message."
 	isEdited := j.keysAt(a.ended).since > s.first().began
 	if a.ended <= m.at || isEdited || s.hasLateResultBy(a.began) {
 		return

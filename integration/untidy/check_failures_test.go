@@ -268,8 +268,8 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 	mayIgnoreOff := s.cause == "catch-up" || j.mayIgnoreOff(s, t)
 	for _, machine := range slices.Sorted(maps.Keys(byMachine)) {
 		r := byMachine[machine]
-		// docs/recovery.md: "If a command is still running, its real result replaces that, except after --foreign, but
-		// isn't reported."
+		// docs/recovery.md: "If a command is still running, its real result appears in the run later, except after
+		// --foreign. That sends no message"
 		isAbandoned := slices.ContainsFunc(j.restores, period{s.first().began, r.at}.contains)
 		if r.outcome.isFailure() && !(r.outcome == off && mayIgnoreOff) && !isAbandoned && j.mayEndAt(s, r) > t {
 			failures = append(failures, r)
@@ -340,7 +340,7 @@ func (j *jobChecker) decidedBy(s *start) instant {
 	}
 
 	// The retry waits for its delay and for a leader.
-	// docs/retries.md: "A retry waits for the catch-up runs of its start."
+	// docs/retries.md: "A retry waits while a catch-up run of its start is running on one of its machines."
 	decided := j.deadline(lastResult + max(last.keys.retryDelay, j.keysAt(last.ended).retryDelay))
 	for _, other := range j.starts {
 		if other != s && other.cause == "catch-up" && other.first().began <= decided {

@@ -44,6 +44,10 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 		first, count = single, 1
 	}
 
+	if count == 0 {
+		t.Fatal("UNTIDY_SEEDS must be at least 1")
+	}
+
 	var seeds []uint64
 	for seed := first; seed < first+count; seed++ {
 		seeds = append(seeds, seed)
@@ -73,7 +77,7 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 			violations := findViolations(w.run())
 
 			for _, v := range violations {
-				t.Errorf("UNTIDY_SEED=%d: %s", seed, v)
+				t.Errorf("make untidy SEED=%d: %s", seed, v)
 				if single != 0 {
 					t.Log(w.describe(v.job, v.at))
 				}
