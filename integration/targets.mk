@@ -28,18 +28,20 @@ fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
 # Simulation
 
 sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints one history; RUN
+	@go test -tags system -list '$(firstword $(subst /, ,$(or $(value RUN),TestSim)))' ./integration/sim | grep -q ^Test || \
+	  { echo "error: RUN matches no test, or the tests don't compile" >&2; exit 1; }
 	set -o pipefail; \
 	SIM_SEEDS=$(or $(SEEDS),2000) SIM_FROM=$(or $(FROM),1) $(if $(SEED),SIM_SEED=$(SEED) SIM_LOG=1) \
 	  $(RUN_RIG) -timeout 4h -run '$(or $(value RUN),TestSim)' ./integration/sim | grep -vE '^=== |^ +--- PASS'
 
-sim-week: #: simulate three nodes for HOURS (168, the most), with a fault in each hour; SEED (1)
+sim-week: #: simulate three nodes for HOURS (168, the most), with a fault in each hour; leaks show from 24; SEED (1)
 	SIM_HOURS=$(or $(HOURS),168) SIM_SEED=$(or $(SEED),1) $(RUN_RIG) -timeout 3h -run TestWeek ./integration/sim
 
 sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly; SEED=n checks one
 	SIM_TWICE=$(if $(SEED),1,$(or $(SEEDS),10)) SIM_FROM=$(or $(SEED),$(FROM),1) \
 	  $(RUN_RIG) -timeout 1h -run TestSameSeedSameRun ./integration/sim
 
-untidy: #: check the notifications of SEEDS (5000) fleets, starting at seed FROM (1); SEED=n prints one history
+untidy: #: check the notifications of SEEDS (5000) fleets, starting at seed FROM (1); SEED=n explains a failure
 	UNTIDY_SEEDS=$(or $(SEEDS),5000) UNTIDY_FROM=$(or $(FROM),1) UNTIDY_SEED=$(SEED) \
 	  go test -count=1 -timeout 1h -run TestNothingFailsUnnoticed ./integration/untidy
 
@@ -169,6 +171,9 @@ bench-sites: needs-root-system #: measure slow links, and count elections for SE
 	SP_SITES=$(or $(SECONDS),1800) OLD_PROGRAM=$$old/saltpeter \
 	  $(RUN_RIG) -timeout 2h -run 'TestMeasureSites/$(value RUN)' ./integration/hosts
 
-bench-salt: #: measure starts on real Salt against LocalClient; VERSION_SALT=3006
-	@$(MAKE) --no-print-directory integration SALT_BENCH=1 PART=jobs \
-	  RUN='TestThreeHundredJobsInOneSecond|TestSecondToCommandLatency'
+SALT_BENCHES = ThreeHundredJobsInOneSecond|SecondToCommandLatency|LargeFleet
+
+bench-salt: #: measure starts on real Salt against Salt's own calls; OLD, RUN=LargeFleet/40, VERSION_SALT=3006
+	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+	$(if $(OLD),git archive $(OLD) | tar -x -C $$old; go build -C $$old -o bin/ $(PROGRAMS); export SALT_OLD=$$old/bin;) \
+	$(MAKE) --no-print-directory integration SALT_BENCH=1 PART=jobs RUN='$(or $(value RUN),$(SALT_BENCHES))'

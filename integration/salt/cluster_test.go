@@ -97,7 +97,15 @@ func newTestEnvWithSettings(
 	for _, apply := range options {
 		apply(&saltOptions)
 	}
-	env := &testEnv{t: t, salt: saltrig.Start(t, saltOptions), history: rig.NewHistory()}
+	return startCluster(t, saltrig.Start(t, saltOptions), settings, jobs, linkPrograms)
+}
+
+// startCluster starts three nodes on a running Salt, with the programs that install puts into a directory.
+func startCluster(
+	t *testing.T, salt *saltrig.Rig, settings string, jobs []*rig.Job, install func(dir string) (rig.Binaries, error),
+) *testEnv {
+	t.Helper()
+	env := &testEnv{t: t, salt: salt, history: rig.NewHistory()}
 	dir, err := os.MkdirTemp("", "sp-salt")
 	env.must(err)
 	t.Cleanup(func() {
@@ -109,13 +117,13 @@ func newTestEnvWithSettings(
 	})
 	binDir := filepath.Join(dir, "bin")
 	env.must(os.MkdirAll(binDir, 0o755))
-	bin, err := linkPrograms(binDir)
+	bin, err := install(binDir)
 	env.must(err)
 	env.cluster, err = rig.NewCluster(dir, bin, 3, jobs, settings)
 	env.must(err)
 	env.cluster.MachineCount, env.cluster.UseSalt = numMinions, true
 	env.must(env.cluster.WriteConfig())
-	if saltOptions.API {
+	if salt.Masters[0].API != "" {
 		env.must(env.writeSaltAPIConfig())
 	}
 	t.Cleanup(env.cluster.Kill)
@@ -153,8 +161,11 @@ func (e *testEnv) waitForMasters() {
 }
 
 // saltArgs returns the Salt flags for node i. The node uses master i as its local master if that master exists and has
-// no salt-api. Otherwise the node has no local master.
+// no salt-api. Otherwise the node has no local master. All nodes share the only master of a large fleet.
 func saltArgs(c *rig.Cluster, r *saltrig.Rig, i int) []string {
+	if len(r.Masters) == 1 && len(r.Minions) > numMinions {
+		i = 0
+	}
 	conf := filepath.Join(c.Dir, "nosalt")
 	if i < len(r.Masters) && r.Masters[i].API == "" {
 		conf = r.Masters[i].Conf
