@@ -81,6 +81,7 @@ func hangForever(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() 
 func abortMidResponse(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Length", "1000")
 	_, _ = fmt.Fprint(w, `{"return": [{"jid"`)
+	w.(http.Flusher).Flush() // otherwise not even the header would arrive
 	panic(http.ErrAbortHandler)
 }
 

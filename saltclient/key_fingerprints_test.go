@@ -168,7 +168,7 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 		time.Sleep(fingerprintPollInterval + probeDueCheckInterval + masterCallTimeout + time.Second)
 		assertSilent(true, false)
 		b.update(func(s *fingerprintMaster) { s.connected = nil })
-		time.Sleep(probeDelayAfterReply + maxFailedProbes*(probeDueCheckInterval+masterCallTimeout))
+		time.Sleep(probeDelayAfterReply + firstProbeTimeout + maxFailedProbes*(probeDueCheckInterval+masterCallTimeout))
 		assertSilent(true, true)
 		a.update(func(s *fingerprintMaster) { s.connected = []string{"m2"} })
 		time.Sleep(silentMasterProbeInterval + probeDueCheckInterval)

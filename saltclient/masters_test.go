@@ -654,6 +654,32 @@ func TestPingSplitsLongLists(t *testing.T) {
 	})
 }
 
+// A large ping without any reply may only be slow. But its machines may also listen to another master.
+func TestLargePingIsRepeatedAtHalfTime(t *testing.T) {
+	for _, timeout := range []time.Duration{5 * time.Second, 15 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var machines []string
+			for i := range maxSmallPingSize + 1 {
+				machines = append(machines, fmt.Sprintf("m%03d", i))
+			}
+			m := newStubMasters(Limits{},
+				&stubMaster{name: "a", keys: machines}, &stubMaster{name: "b", keys: machines, connected: machines})
+			start := time.Now()
+			up, err := m.Ping(timeoutContext(t, timeout), machines)
+			if err != nil || len(up) != len(machines) || time.Since(start) != timeout/2 {
+				t.Errorf("Ping = %v, %v after %s, want all after %s", up, err, time.Since(start), timeout/2)
+			}
+
+			m = newStubMasters(Limits{}, &stubMaster{name: "a", keys: machines, err: ErrUnreachable},
+				&stubMaster{name: "b", keys: machines, connected: machines})
+			start = time.Now()
+			if up, _ := m.Ping(timeoutContext(t, timeout), machines); time.Since(start) != pingFallbackDelay {
+				t.Errorf("with a failed master, Ping = %v after %s, want no further delay", up, time.Since(start))
+			}
+		})
+	}
+}
+
 // A machine that only the fallback ping reaches gets as much time to reply as the others.
 func TestPingFallbackRestartsIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

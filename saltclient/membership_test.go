@@ -144,6 +144,109 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 
 func breakPillar(m *salttest.Minion) { m.Pillar = map[string]string{"_errors": "failed to render"} }
 
+// After an error, the scheduler would trust an older yes from web.
+func TestConfirmationSucceedsOnceMinionHasAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		for _, master := range s.masters {
+			master.(*salttest.FakeMaster).InjectFault(salttest.Fault{Ops: []string{"ping"}, Hang: true})
+		}
+
+		got, err := s.Judge(t.Context(), compoundJob("G@role:db"), []string{"db1", "web"})
+
+		if err != nil || !slices.Equal(got, []string{"db1"}) {
+			t.Errorf("Judge = %v, %v, want db1", got, err)
+		}
+	})
+}
+
+func TestConfirmationFailsOnlyIfNoMasterWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.UpdateMinion("db1", func(m *salttest.Minion) { m.Down = true })
+		for i, master := range s.masters {
+			master.(*salttest.FakeMaster).InjectFault(salttest.Fault{Hang: true})
+
+			_, err := s.Judge(t.Context(), compoundJob("G@role:db"), []string{"db1"})
+
+			if isLast := i == len(s.masters)-1; (err != nil) != isLast {
+				t.Errorf("with %d hanging masters, Judge = %v", i+1, err)
+			}
+		}
+	})
+}
+
+// A minion answers a question through only one master, but keeps a pillar for each.
+func TestPillarFromAnyMasterConfirms(t *testing.T) {
+	for _, master := range []string{"one", "two"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.UpdateMinion("web", func(m *salttest.Minion) {
+				m.Refresh(master, salttest.Data{Pillar: map[string]string{"role": "db"}})
+			})
+
+			if got, err := s.Judge(t.Context(), compoundJob("I@role:db"), []string{"web"}); len(got) != 1 {
+				t.Errorf("with the role from %s, Judge = %v, %v, want web", master, got, err)
+			}
+		})
+	}
+}
+
+// keyedMaster reports its minions' keys, without which they aren't probed.
+type keyedMaster struct{ *salttest.FakeMaster }
+
+func (keyedMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
+	return saltclient.KeyFingerprints{Marks: map[string]string{"m1": "a", "m2": "b"}}, nil
+}
+
+// A probe of all minions would keep a busy Salt busy, and fail in turn.
+func TestSlowSaltGetsNoLargerProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet := salttest.NewFleet()
+		for i := range 3 {
+			fleet.UpdateMinion(fmt.Sprint("m", i), func(m *salttest.Minion) { m.Delay = 20 * time.Second })
+		}
+		master := keyedMaster{fleet.NewMaster("one")}
+		masters := saltclient.NewMasters(saltclient.Options{
+			Masters: func() []saltclient.Master { return []saltclient.Master{master} },
+			Leads:   func() bool { return true },
+			Logger:  slog.New(slog.DiscardHandler),
+		})
+		go masters.Run(t.Context())
+
+		time.Sleep(time.Minute)
+
+		if pings := master.CallCount("ping"); pings != 1 || masters.States()[0].Silent {
+			t.Errorf("%d pings, and the master is %+v; want one ping", pings, masters.States()[0])
+		}
+	})
+}
+
+// refillingMaster calls afterMatch once it has matched the role.
+type refillingMaster struct {
+	saltclient.Master
+	afterMatch func()
+}
+
+func (m refillingMaster) Resolve(ctx context.Context, e saltclient.TargetExpression) (saltclient.MatchResult, error) {
+	if slices.Contains(e.Text, "G@role:db") {
+		defer m.afterMatch()
+	}
+	return m.Master.Resolve(ctx, e)
+}
+
+func TestMemberStaysIfItsDataReturnsDuringMatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2")
+		s.OmitsUncached = true
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.LoseCache("one") })
+		refill := func() { s.UpdateMinion("db2", func(m *salttest.Minion) { m.UncachedOn = nil }) }
+		s.masters = []saltclient.Master{refillingMaster{s.masters[0], refill}}
+
+		s.assertMachines("G@role:db", "db1 db2")
+	})
+}
+
 func TestBrokenPillarConfirmsNoMatchThatDependsOnIt(t *testing.T) {
 	for targets, wantConfirmed := range map[string]bool{
 		"not I@a:b": false, "db* and not ( G@a:b or I@a:b )": false, "G@role:db or not I@a:b": true, "not G@a:b": true,

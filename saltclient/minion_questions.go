@@ -60,12 +60,15 @@ func (m *Masters) refusalPeriod() time.Duration {
 // canAsk reports whether minions can be sent e as a question. Through salt-api, that takes cmd.run_all, which sites
 // that launch through Saltpeter's Salt module may forbid.
 func (m *Masters) canAsk(e TargetExpression) bool {
-	isAPI := func(master Master) bool {
+	mayRunCommands := m.Gathers() || !m.usesAPI()
+	return e.termsCheckableByMinion() != nil && m.opts.QuestionID != nil && mayRunCommands
+}
+
+func (m *Masters) usesAPI() bool {
+	return slices.ContainsFunc(m.opts.Masters(), func(master Master) bool {
 		_, ok := master.(*API)
 		return ok
-	}
-	mayRunCommands := m.Gathers() || !slices.ContainsFunc(m.opts.Masters(), isAPI)
-	return e.termsCheckableByMinion() != nil && m.opts.QuestionID != nil && mayRunCommands
+	})
 }
 
 // askMinions returns the minions that say that e matches their own data, and those that say that it doesn't. Each has
@@ -87,11 +90,9 @@ func (m *Masters) askMinions(
 
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
-	replies, _ := m.QueryMinions(ctx, Publication{
-		ID: m.opts.QuestionID(up), Function: matchFunction, Kwargs: map[string]any{"tgt": e.termsCheckableByMinion()},
-	}, up)
+	replies, _ := m.QueryMinions(ctx, *m.matchQuestion(e, up), up)
 	for minion, reply := range replies {
-		if matches, err := strconv.ParseBool(strings.TrimSpace(reply.Stdout)); matches {
+		if matches, err := parseAnswer(reply.Return); matches {
 			matching = append(matching, minion)
 		} else if err == nil {
 			others = append(others, minion)
@@ -99,6 +100,18 @@ func (m *Masters) askMinions(
 	}
 	m.history.recordMissedPings(up, slices.Concat(matching, others))
 	return matching, others
+}
+
+// matchQuestion returns the Salt job that asks minions whether they match e. It requires canAsk.
+func (m *Masters) matchQuestion(e TargetExpression, minions []string) *Publication {
+	kwargs := map[string]any{"tgt": e.termsCheckableByMinion()}
+	return &Publication{ID: m.opts.QuestionID(minions), Function: matchFunction, Kwargs: kwargs}
+}
+
+// parseAnswer reads the first line of a reply as the answer to that question.
+func parseAnswer(r Return) (bool, error) {
+	line, _, _ := strings.Cut(strings.TrimSpace(r.Stdout), "\n")
+	return strconv.ParseBool(line)
 }
 
 // findAnsweringMinions returns those of the minions that are up. Silent ones delay only one call.

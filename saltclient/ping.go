@@ -19,6 +19,10 @@ const (
 	// only one master per machine.
 	pingFallbackDelay       = 2 * time.Second
 	urgentPingFallbackDelay = 500 * time.Millisecond
+	// recentReplyAge is how long Salt counts as busy with a ping after each reply.
+	recentReplyAge = time.Second
+	// maxSmallPingSize is the number of machines above which Salt also counts as busy before the first reply.
+	maxSmallPingSize = 16
 	// pingTimeout is the total time that a run waits for its machines to reply to a ping, unless Options.PingTimeout is
 	// longer. It starts after the masters have said which machines match the job's target.
 	pingTimeout = 15 * time.Second
@@ -46,18 +50,18 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 // Locate finds out which master each machine listens to, if there are several. Call it before [Masters.Execute].
 func (m *Masters) Locate(ctx context.Context, machines []string) {
 	if len(m.allConnections()) > 1 {
-		m.locate(ctx, machines)
+		m.locate(ctx, machines, pingOptions{isUrgent: true})
 	}
 }
 
-func (m *Masters) locate(ctx context.Context, machines []string) {
+func (m *Masters) locate(ctx context.Context, machines []string, opts pingOptions) {
 	if len(machines) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	// A machine that doesn't answer keeps its last master.
-	_, _ = m.ping(ctx, machines, pingOptions{isUrgent: true, idleTimeout: pingIdleTimeout})
+	opts.idleTimeout = pingIdleTimeout
+	_, _ = m.ping(ctx, machines, opts) // a machine that doesn't answer keeps its last master
 }
 
 // pingAndRecordMissedReplies pings machines and records in the launch history which of them did not reply.
@@ -169,7 +173,7 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 	const firstAttempt = 0
 	var wg sync.WaitGroup
 	for c, group := range groupMachinesByConnection(m.preferredMasterLookup(conns), conns, firstAttempt, machines) {
-		wg.Go(func() { collector.pingViaMaster(ctx, c, group) })
+		wg.Go(func() { collector.pingViaMaster(ctx, c, group, opts.idleTimeout) })
 	}
 
 	// After a delay, ping the machines that have not replied again, this time through every master.
@@ -179,13 +183,23 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 			delay = urgentPingFallbackDelay
 		}
 		wg.Go(func() {
-			if !sleep.For(ctx, delay) {
+			deadline, _ := ctx.Deadline()
+			halfTime := time.Now().Add(time.Until(deadline) / 2)
+			sleep.For(ctx, delay)
+			// A repeat would slow a busy Salt further.
+			for ctx.Err() == nil && !opts.isUrgent && time.Until(halfTime) > 0 && collector.isSaltBusy() {
+				sleep.For(ctx, min(recentReplyAge, time.Until(halfTime)))
+			}
+			if ctx.Err() != nil {
 				return
 			}
 			unanswered := collector.unanswered(machines)
 			collector.resetIdleTimer() // machines that are only reached now get as much time as the others had
+			// A master may reach only some of them. If its node held their replies for the idle timeout, this ping
+			// would have ended before they arrive.
+			const noIdleTimeout = 0
 			for _, c := range conns {
-				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered) })
+				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered, noIdleTimeout) })
 			}
 		})
 	}

@@ -18,6 +18,7 @@ type pingCollector struct {
 
 	mu        sync.Mutex      // guards the fields below
 	up        map[string]bool // machines that have replied
+	repliedAt time.Time       // when the last of them did
 	idleTimer *time.Timer     // calls cancel after idleTimeout; nil until the first reply
 	// sent is true once a master has completed the ping or delivered a reply.
 	sent bool
@@ -25,7 +26,10 @@ type pingCollector struct {
 }
 
 // pingViaMaster pings machines through one master. Missing replies are not an error, because machines may be down.
-func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, machines []string) {
+// quiet becomes [Ping.Quiet].
+func (p *pingCollector) pingViaMaster(
+	ctx context.Context, c *masterConnection, machines []string, quiet time.Duration,
+) {
 	timeout := masterCallTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
@@ -33,7 +37,7 @@ func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, 
 
 	// For a majority of the machines, the master may target the filter expression instead of listing them.
 	isMajority := 2*len(machines) > p.total
-	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
+	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: quiet}
 	err := c.ping(ctx, timeout, ping, func(machine string) {
 		p.history.recordPingReply(machine, c.getMaster().Name())
 		p.handleReply(machine)
@@ -64,6 +68,7 @@ func (p *pingCollector) recordReply(machine string) (isFirst bool) {
 		return false
 	}
 	p.up[machine] = true
+	p.repliedAt = time.Now()
 	if len(p.up) == p.total {
 		p.cancel()
 		return true
@@ -89,6 +94,14 @@ func (p *pingCollector) resetIdleTimer() {
 	if p.idleTimer != nil && len(p.up) < p.total {
 		p.idleTimer.Reset(p.idleTimeout)
 	}
+}
+
+// isSaltBusy reports whether a reply has just arrived, or a large ping still awaits its first.
+func (p *pingCollector) isSaltBusy() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	awaitsFirstReply := len(p.up) == 0 && len(p.errs) == 0
+	return time.Since(p.repliedAt) < recentReplyAge || (awaitsFirstReply && p.total > maxSmallPingSize)
 }
 
 // unanswered returns the machines that have not replied yet.

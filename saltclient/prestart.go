@@ -1,10 +1,13 @@
 package saltclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -101,33 +104,105 @@ func (m *Masters) Judged(job *saltpeter.Job) bool {
 	return jobTargetExpression(job).dependsOnMinionData()
 }
 
-// Judge pings the given machines and returns those that match the job's target. Each machine checks its own Salt grains
-// or pillar, and replies only if it matches. Judge implements scheduler.Prestarter.
-func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	return m.confirmMatch(ctx, jobTargetExpression(job), machines, func(string) {})
+// Judge returns those of the machines that match the job's target by their own Salt grains or pillar. It implements
+// scheduler.Prestarter.
+func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error) {
+	var mu sync.Mutex
+	err = m.JudgeEach(ctx, job, machines, func(machine string) {
+		mu.Lock()
+		defer mu.Unlock()
+		confirmed = append(confirmed, machine)
+	})
+	return machinesAmong(machines, confirmed), err
 }
 
 // JudgeEach is like Judge, but calls onConfirmed for each machine as it replies.
 func (m *Masters) JudgeEach(
 	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
 ) error {
-	_, err := m.confirmMatch(ctx, jobTargetExpression(job), machines, onConfirmed)
+	e := jobTargetExpression(job)
+	if m.prefersQuestion(e) {
+		return m.confirmMatch(ctx, e, m.matchQuestion(m.expand(e), machines), machines, onConfirmed)
+	}
+	confirmed, err := m.confirmByPing(ctx, e, machines, onConfirmed)
+	if err == nil {
+		for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed), newcomerWait) {
+			onConfirmed(machine)
+		}
+	}
 	return err
 }
 
+// prefersQuestion reports whether confirmations begin with a question instead of a ping. Through salt-api, the polls
+// for its answers would take the runners that matches need.
+func (m *Masters) prefersQuestion(e TargetExpression) bool {
+	return m.canAsk(m.expand(e)) && !m.usesAPI()
+}
+
+// SummonAndJudge does the work of Summon and JudgeEach, if possible with one Salt job. An error means that no
+// machine could be asked.
+func (m *Masters) SummonAndJudge(
+	ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration, onConfirmed func(machine string),
+) error {
+	p, err := m.opts.Waiting(job, spread)
+	if err != nil {
+		return err
+	}
+	e := jobTargetExpression(job)
+	command, isTemplate := p.Kwargs["cmd"].(string)
+	if !isTemplate || !m.prefersQuestion(e) {
+		if err := m.Summon(ctx, job, machines, spread); err != nil {
+			m.opts.Logger.Info("can't start waiting wrappers", "job", job.Name, "err", err)
+		}
+		return m.JudgeEach(ctx, job, machines, onConfirmed)
+	}
+	p.ID = m.opts.QuestionID(machines)
+	matches := jinjaMatchCondition(m.expand(e).termsCheckableByMinion())
+	p.Kwargs["cmd"] = `/bin/sh -c 'echo $0; exec "$@"' {{ ` + matches + " }} " + command
+	return m.confirmMatch(ctx, e, p, machines, onConfirmed)
+}
+
+// confirmMatch sends a question about e through all masters, which costs each minion one call. It waits for as long as
+// answers keep arriving. The machines that haven't said yes are then pinged, because a minion answers only through one
+// master, and keeps a pillar for each.
 func (m *Masters) confirmMatch(
+	ctx context.Context, e TargetExpression, question *Publication, machines []string, onConfirmed func(machine string),
+) error {
+	questionCtx, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	idle := time.AfterFunc(pingTimeout, stopWaiting)
+	defer idle.Stop()
+	var confirmed []string
+	hasAnswer := false
+	_, err := m.queryEachMinion(questionCtx, *question, machines, func(r Return) {
+		hasAnswer = true
+		idle.Reset(pingIdleTimeout)
+		m.history.recordReply(r.Minion)
+		if matches, _ := parseAnswer(r); matches {
+			confirmed = append(confirmed, r.Minion)
+			onConfirmed(r.Minion)
+		}
+	})
+	switch {
+	case !hasAnswer && !slices.ContainsFunc(m.allConnections(), (*masterConnection).isWorking):
+		return cmp.Or(err, errNoMasterAccepted)
+	case !hasAnswer:
+		return err
+	case len(confirmed) < len(machines) && ctx.Err() == nil:
+		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
+		defer cancel()
+		// An error would make the caller trust old confirmations, also where the answer was no.
+		_, _ = m.confirmByPing(ctx, e, machinesExcept(machines, confirmed), onConfirmed)
+	}
+	return nil
+}
+
+// confirmByPing sends a ping to which only the machines that match e reply.
+func (m *Masters) confirmByPing(
 	ctx context.Context, e TargetExpression, machines []string, onConfirmed func(machine string),
 ) ([]string, error) {
 	opts := pingOptions{filter: m.pingFilter(e), idleTimeout: pingIdleTimeout, onReply: onConfirmed}
-	confirmed, err := m.ping(ctx, machines, opts)
-	if err != nil {
-		return nil, err
-	}
-	for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed), newcomerWait) {
-		onConfirmed(machine)
-		confirmed = append(confirmed, machine)
-	}
-	return confirmed, nil
+	return m.ping(ctx, machines, opts)
 }
 
 // Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the

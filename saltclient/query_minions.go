@@ -17,7 +17,7 @@ import (
 
 const (
 	// minReturnPollInterval is the wait before QueryMinions first polls a master for results. The wait doubles after
-	// each poll, because every poll through salt-api starts a process on the master.
+	// each slow poll, because every poll through salt-api starts a process on the master.
 	minReturnPollInterval = 250 * time.Millisecond
 	// maxReturnPollInterval is the longest wait between two polls of a master for results.
 	maxReturnPollInterval = 2 * time.Second
@@ -39,10 +39,18 @@ type Reply struct {
 // QueryMinions runs the Salt job p on the given machines. It returns their replies by machine, once all have replied or
 // ctx is done. An error means that p could not be published to some of the machines.
 func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
+	return m.queryEachMinion(ctx, p, machines, func(Return) {})
+}
+
+// queryEachMinion is like QueryMinions, but also calls onReply for each reply, one at a time.
+func (m *Masters) queryEachMinion(
+	ctx context.Context, p Publication, machines []string, onReply func(Return),
+) (map[string]Reply, error) {
 	p.Output = maxMinionReplyBytes
 	lists := slices.Collect(slices.Chunk(machines, maxMachinesPerListTarget))
 	collector := minionReturnCollector{
 		publication: p,
+		onReply:     onReply,
 		lists:       lists,
 		published:   make([]bool, len(lists)),
 		start:       time.Now(),
@@ -65,6 +73,7 @@ type minionReturnCollector struct {
 	ctx         context.Context //nolint:containedctx // scoped to one call; canceled once all machines have returned
 	cancel      context.CancelFunc
 	publication Publication
+	onReply     func(Return)
 	lists       [][]string // the machines, split into target lists
 	start       time.Time
 
@@ -95,11 +104,12 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 
 	interval := minReturnPollInterval
 	for sleep.For(rc.ctx, interval) {
-		interval = min(2*interval, maxReturnPollInterval)
+		polledAt := time.Now()
 		returns, _ := queryMaster(rc.ctx, c, masterCallTimeout, func(ctx context.Context, m Master) ([]Return, error) {
 			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
 		})
 		rc.addReturns(returns) // errors are ignored, because the next poll retries
+		interval = min(2*interval, maxReturnPollInterval, minReturnPollInterval+10*time.Since(polledAt))
 	}
 }
 
@@ -136,6 +146,7 @@ func (rc *minionReturnCollector) addReturns(returns []Return) {
 	for _, r := range returns {
 		if _, known := rc.replies[r.Minion]; !known {
 			rc.replies[r.Minion] = Reply{Return: r, After: time.Since(rc.start)}
+			rc.onReply(r)
 		}
 	}
 	rc.pending = slices.DeleteFunc(rc.pending, func(machine string) bool {

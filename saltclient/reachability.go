@@ -24,6 +24,8 @@ const (
 	// probeSampleSize is how many minions a probe pings. If none of them replies, the next probe pings up to
 	// maxMachinesPerListTarget minions.
 	probeSampleSize = 5
+	// firstProbeTimeout is long, because a busy Salt answers late, and the larger probes would keep it busy.
+	firstProbeTimeout = 30 * time.Second
 	// maxFailedProbes is how many probes in a row must go unanswered before a master is considered cut off from its
 	// minions. One is not enough, because minions need a few seconds to reconnect after a master starts.
 	maxFailedProbes = 3
@@ -64,9 +66,13 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 		m.forEachConnection(func(c *masterConnection) {
 			c.mu.Lock()
 			due := c.reachability.probeDue()
+			timeout := masterCallTimeout
+			if c.reachability.failedProbes == 0 && !c.reachability.masterKeyChanged {
+				timeout = firstProbeTimeout
+			}
 			c.mu.Unlock()
 			if due {
-				m.probeMaster(ctx, c)
+				m.probeMaster(ctx, c, timeout)
 			}
 		})
 	}
@@ -75,7 +81,7 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 // ProbeMinions probes each master right now, and returns the masters' states. It is meant for diagnostics, so it sets
 // MasterState.Silent after just one failed probe.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
-	m.forEachConnection(func(c *masterConnection) { m.probeMaster(ctx, c) })
+	m.forEachConnection(func(c *masterConnection) { m.probeMaster(ctx, c, masterCallTimeout) })
 
 	conns := m.allConnections()
 	states := make([]MasterState, len(conns))
@@ -91,7 +97,7 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 
 // probeMaster checks that the master can reach its minions, by pinging a random sample of them. If no minion replies,
 // it records a failed probe. It does nothing if the master has no minions.
-func (m *Masters) probeMaster(ctx context.Context, c *masterConnection) {
+func (m *Masters) probeMaster(ctx context.Context, c *masterConnection, timeout time.Duration) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key
 	// A failing master is probed only if its own key has changed since the last reply from a minion.
@@ -118,7 +124,7 @@ func (m *Masters) probeMaster(ctx context.Context, c *masterConnection) {
 	// One reply is enough, so the first one cancels the ping.
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(machine string) {
+	err := c.ping(pingCtx, timeout, Ping{Minions: sample}, func(machine string) {
 		m.history.recordReply(machine) // every master is probed, so the reply must not change the machine's master
 		cancel()
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // recordingMaster is a stub master that records its last publication, and has fixed results for Returns and Health.
@@ -284,6 +285,43 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 		b.setError(fmt.Errorf("%w: it is down", ErrUnreachable))
 		if unknown := publish(8); len(unknown) > 0 {
 			t.Errorf("unknown minions = %q, want none while a master's keys are unknown", unknown)
+		}
+	})
+}
+
+// Each minion listens to another master, so every node waits in vain for one of the two that it is asked to ping.
+func TestLocateFindsMinionsOfSeveralOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const linkDelay = time.Millisecond
+		all := []string{"m1", "m2", "m3"}
+		masters := []Master{&stubMaster{name: "a", keys: all, connected: all[:1]}}
+		var others []*recordingMaster
+		for _, minion := range all[1:] {
+			other := &recordingMaster{stubMaster: stubMaster{keys: all, connected: []string{minion}}}
+			remote := newRemote(other, 5)
+			remote.Node = "node of " + minion
+			ask := remote.Ask
+			remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+				response, err := ask(ctx, request)
+				if !sleep.For(ctx, linkDelay) {
+					return nil, ctx.Err()
+				}
+				return response, err
+			}
+			masters, others = append(masters, remote), append(others, other)
+		}
+		m := newStubMasters(Limits{})
+		m.opts.Masters = func() []Master { return masters }
+
+		m.Locate(t.Context(), all)
+		for i, other := range others {
+			other.published = nil
+			if err := m.Publish(t.Context(), newLaunch(1, all[i+1]), webJob, time.Minute); err != nil {
+				t.Fatal(err)
+			}
+			if other.published == nil {
+				t.Errorf("the launch of %s didn't go through the master that it listens to", all[i+1])
+			}
 		}
 	})
 }

@@ -1,8 +1,12 @@
 package scheduler
 
 import (
+	"context"
 	"slices"
 	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // When many jobs are due at once, a machine receives many launches (requests to start a wrapper), and handles them
@@ -111,4 +115,26 @@ func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now ti
 		}
 	}
 	return busy
+}
+
+// busyUntil returns until when a launch that was sent at sentAt counts as slow rather than lost, because its wrappers
+// keep connecting. Repeats and pings would only slow Salt further. The tracker's lock must be held.
+func (b *watchedLaunchBatch) busyUntil(sentAt time.Duration, settings *saltpeter.Settings) time.Duration {
+	if b.lastConnect < sentAt {
+		return 0
+	}
+	return min(b.lastConnect+busyAfterConnectPeriod, sentAt+settings.StartWindow/4)
+}
+
+// waitWhileSaltIsBusy waits until busyUntil, unless the job's start_within is running out.
+func (p *launchPublisher) waitWhileSaltIsBusy(ctx context.Context, sentAt time.Duration, settings *saltpeter.Settings) {
+	leader := p.controller.leader
+	for {
+		leader.silence.mu.Lock()
+		wait := p.batch.busyUntil(sentAt, settings) - leader.clock.now()
+		leader.silence.mu.Unlock()
+		if wait <= 0 || !p.hasTimeToWait() || !sleep.For(ctx, wait) {
+			return
+		}
+	}
 }

@@ -51,11 +51,8 @@ type targetMatchCacheEntry struct {
 	// toAsk lists the machines whose launches need a confirmation. requestedAt is when the last launch did.
 	toAsk       []string
 	requestedAt time.Time
-	// unrenewed holds the machines that had confirmed, but were silent when they were asked at confirmedAt or later.
-	unrenewed map[string]bool
 	// confirmedAt is the start of the last successful confirmation by all machines, or zero if there was none.
 	confirmedAt time.Time
-	askedAt     time.Time // when any machine was last asked to confirm
 	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
 	confirmFailed bool
 }
@@ -99,7 +96,7 @@ func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 		p.matches[key] = &targetMatchCacheEntry{
 			confirming: make(chan struct{}, 1),
 			byMembers:  map[prefetchKey]cachedMatch{}, byJob: map[string]cachedMatch{},
-			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, unrenewed: map[string]bool{},
+			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{},
 		}
 	}
 	return p.matches[key]

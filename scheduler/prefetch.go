@@ -23,7 +23,7 @@ const (
 	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
-	// maxConcurrentPrefetches is the number of tasks that run at the same time.
+	// maxConcurrentPrefetches is the number of tasks that look up their machines at the same time.
 	maxConcurrentPrefetches = 8
 	// maxStandbysForSubsetJob limits the wrappers that are started in advance for a job that sets number_of_targets.
 	// Such a job runs on only a few of the machines that it matches. If it matches more machines than this, no wrappers
@@ -42,12 +42,12 @@ type targetPrefetcher struct {
 	semaphore   chan struct{}          // enforces maxConcurrentPrefetches
 	hadRuns     bool                   // some job had run before this term
 
-	mu          sync.Mutex                        // guards the fields below
-	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
-	backoffs    map[standbyWrapperKey]*standbyStartBackoff
-	connected   map[string]standbyConnection // keyed by machine
-	connections uint64                       // counts the calls of recordNewStandby
-	lastPruned  time.Time                    // when unused entries were last removed
+	mu         sync.Mutex                        // guards the fields below
+	matches    map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
+	backoffs   map[standbyWrapperKey]*standbyStartBackoff
+	standbys   map[string]standbyTimes // keyed by machine
+	answeredAt time.Time               // when any machine last confirmed a match
+	lastPruned time.Time               // when unused entries were last removed
 }
 
 // upcomingTick is a scheduled time of a job that will be due soon.
@@ -70,7 +70,7 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 		semaphore:   make(chan struct{}, maxConcurrentPrefetches),
 		matches:     make(map[string]*targetMatchCacheEntry),
 		backoffs:    make(map[standbyWrapperKey]*standbyStartBackoff),
-		connected:   make(map[string]standbyConnection),
+		standbys:    make(map[string]standbyTimes),
 	}
 }
 
@@ -94,10 +94,7 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 					p.runTask(ctx, task, withoutStandbyStarts)
 					sleep.For(ctx, standbyReportTime-p.leader.clock.now())
 				}
-				mustConfirmAgain := p.runTask(ctx, task, withStandbyStarts)
-				if mustConfirmAgain && sleep.For(ctx, standbyConnectTime) {
-					p.runTask(ctx, task, withStandbyStarts)
-				}
+				p.runTask(ctx, task, withStandbyStarts)
 			})
 		}
 	})
@@ -168,49 +165,32 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 const withStandbyStarts, withoutStandbyStarts = true, false
 
 // runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance.
-//
-// It returns true if the machines must confirm their match again, because some of their wrappers have yet to connect.
-func (p *targetPrefetcher) runTask(
-	ctx context.Context, task *targetPrefetchTask, startsStandbys bool,
-) (mustConfirmAgain bool) {
+func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask, startsStandbys bool) {
 	select {
 	case p.semaphore <- struct{}{}:
-		defer func() { <-p.semaphore }()
 	case <-ctx.Done():
-		return false
+		return
 	}
 
-	// The jobs share their target expression, so any of them can be used to find the machines. Prefer a job that uses
-	// standby wrappers, because only such a job has its machines confirm the match.
-	anyJob := task.jobs[""]
-	for wrapperPath, job := range task.jobs {
-		if wrapperPath != "" {
-			anyJob = job
-		}
-	}
-	matched, ok := p.resolveTargets(ctx, task, anyJob)
+	// The jobs share their target expression, so any of them can be used to find the machines.
+	matched, ok := p.resolveTargets(ctx, task, slices.Collect(maps.Values(task.jobs))[0])
+	<-p.semaphore // a machine that is off makes the rest slow, without any load
 	if !ok {
-		return false
-	}
-
-	// If the expression uses Salt grains or pillar, keep only the machines that confirm the match themselves.
-	prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
-	needsConfirmation := currentPath != "" && prestarter.Judged(anyJob)
-	if needsConfirmation {
-		matched = p.confirmMatchOnMinions(ctx, prestarter, task.expression, anyJob, matched)
+		return
 	}
 
 	for wrapperPath, job := range task.jobs {
+		prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
-		if startsStandbys && wrapperPath != "" && !picksFewOfMany {
-			lacksWrapper := func(m saltpeter.ResolvedMachine) bool {
-				return !p.leader.options.Waiters.Waits(m.Machine, wrapperPath)
-			}
-			mustConfirmAgain = mustConfirmAgain || (needsConfirmation && slices.ContainsFunc(matched, lacksWrapper))
-			p.startStandbyWrappers(ctx, job, wrapperPath, matched)
+		switch mayStart := startsStandbys && !picksFewOfMany; {
+		case prestarter == nil || currentPath != wrapperPath: // the job can't use standby wrappers, or no longer
+		case prestarter.Judged(job):
+			p.confirmMatchOnMinions(ctx, prestarter, job, matched, mayStart)
+		case mayStart:
+			machines := p.selectStandbyStarts(ctx, wrapperPath, matched)
+			p.summon(ctx, prestarter, job, machines, connectSpread(machines))
 		}
 	}
-	return mustConfirmAgain
 }
 
 // pruneUnusedCacheEntries removes expired matches, and the entries that have been unused for maxFallbackAge. It does so
@@ -229,7 +209,9 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 		maps.DeleteFunc(entry.byMembers, func(_ prefetchKey, m cachedMatch) bool { return m.isExpired() })
 		maps.DeleteFunc(entry.byJob, func(_ string, m cachedMatch) bool { return m.isExpired() })
 	}
-	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })
+	maps.DeleteFunc(p.standbys, func(_ string, times standbyTimes) bool {
+		return min(time.Since(times.startedAt), time.Since(times.connectedAt)) > maxFallbackAge
+	})
 	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {
 		return time.Since(backoff.notBefore) > maxFallbackAge
 	})

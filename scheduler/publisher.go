@@ -107,7 +107,9 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 		switch {
 		case reachedAny && mayResend:
 			// Give the wrappers time to connect.
+			sentAt := leader.clock.now()
 			sleep.For(ctx, resendDelayFactors[resends]*settings.SilenceToPing)
+			p.waitWhileSaltIsBusy(ctx, sentAt, settings)
 			resends++
 			// Ask again why wrappers have not started, because a busy machine reports its errors late.
 			var targets []*watchedTarget

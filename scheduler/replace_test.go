@@ -76,12 +76,15 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 		defer h.depose()
 		h.model.term = 1
 		state, runs := h.sched.options.State(1), map[string]uint64{}
-		for _, name := range []string{"claimed", "rollout", "stays"} {
+		for _, name := range []string{"claimed", "rollout", "stays", saltpeter.ExecJob} {
 			job := newTestJob(name)
 			job.Batch.Size = 1
 			h.model.putJob(job, time.Now().Unix())
 			h.model.mu.Lock()
 			runs[name] = h.model.createRun(h.model.jobs[name], time.Now().Unix(), saltpeter.CauseTick)
+			if name == saltpeter.ExecJob {
+				h.model.runs[runs[name]].Cause = saltpeter.CauseExec
+			}
 			h.model.mu.Unlock()
 			if name == "claimed" {
 				continue
@@ -109,7 +112,7 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 			t.Errorf("the claimed run is %s: %s, want RunNoTargets with a reason", r.State, r.Text)
 		}
 		for name, want := range map[string]saltpeter.TargetState{
-			"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting,
+			"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting, saltpeter.ExecJob: saltpeter.Waiting,
 		} {
 			if got := h.model.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
 				t.Errorf("%s: a is %s, b is %s, want a granted, and b waiting only if the job remains",

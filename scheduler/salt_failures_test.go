@@ -215,7 +215,9 @@ func TestDeadMasterDoesNotSkipGrainCheckElsewhere(t *testing.T) {
 			job.Schedule.Sec = "30"
 		})
 		f.lead()
-		time.Sleep(29500 * time.Millisecond)
+		time.Sleep(time.Second)
+		f.sched.StandbyStarted("c")
+		time.Sleep(28500 * time.Millisecond)
 
 		f.isDemoted.Store(true)
 		f.isSecondDown.Store(true)

@@ -137,9 +137,7 @@ func (p *launchPublisher) useSaltTurn(ctx context.Context, part *saltpeter.Launc
 	part = p.releaseToSalt(part)
 
 	onPublished := leader.saltQueue.beginPublish(places, len(summoned)+len(part.Targets))
-	if len(summoned) > 0 {
-		leader.prefetcher.summon(ctx, prestarter, p.job, summoned, 0)
-	}
+	leader.prefetcher.summon(ctx, prestarter, p.job, summoned, 0)
 	p.publishWithRetry(ctx, part, onPublished)
 }
 

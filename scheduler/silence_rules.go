@@ -100,7 +100,10 @@ func decideMissingWrapperAction(
 	// PingTimeout. Silence counts only from the time when the launch reached the machine.
 	launchReachedAt := target.reachedAt
 	silentSince := max(target.machine.lastContact, launchReachedAt)
-	pingDueAt := silentSince + settings.SilenceToPing
+	pingDueAt := max(silentSince+settings.SilenceToPing, target.batch.busyUntil(launchReachedAt, settings))
+	if target.batch.lastConnect == 0 && len(target.batch.targets) > maxThrottledBatchSize {
+		pingDueAt += settings.SilenceToPing // a busy Salt needs longer for the first wrapper of a large launch
+	}
 	unreachableAt := pingDueAt + settings.PingTimeout
 
 	lastPing := &target.machine.ping // shared by all targets on the machine

@@ -69,6 +69,7 @@ func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name 
 	defer t.mu.Unlock()
 	if target := t.byLaunch[launchMachineKey{launch, name}]; target != nil {
 		target.recordContact(now)
+		target.batch.lastConnect = now
 		// Remember the newest of the machine's launches whose wrapper has connected, by the time it was admitted.
 		target.machine.connectedUpTo = max(target.machine.connectedUpTo, target.admittedAt)
 	}

@@ -33,6 +33,7 @@ func TestEvaluateSilence(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.StartWindow = 50 * s // differs from LostAfter, so that the two can't be confused
 	markReached := func(target *watchedTarget) { target.reachedAt = 1 * s }
+	markFailed := func(target *watchedTarget) { target.failState, target.failReason = saltpeter.NotStarted, "refused" }
 	withPing := func(p lastPingState) func(*watchedTarget) {
 		return func(target *watchedTarget) { markReached(target); target.machine.ping = p }
 	}
@@ -58,6 +59,9 @@ func TestEvaluateSilence(t *testing.T) {
 		{"published and silent", saltpeter.Launched, 6 * s, markReached, "ping"},
 		{"it said hello: no ping", saltpeter.Launched, 20 * s,
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "wait 53s"},
+		{"the launch failed", saltpeter.Launched, 4 * s, markFailed, "end 254 refused"},
+		{"the launch failed, but a wrapper said hello", saltpeter.Launched, 4 * s,
+			func(target *watchedTarget) { markFailed(target); target.recordContact(3 * s) }, "wait 53s"},
 		{"hello and then nothing", saltpeter.Launched, 53 * s,
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
 		{"its machine reported for another run", saltpeter.Launched, 6 * s,

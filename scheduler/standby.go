@@ -124,6 +124,7 @@ func (p *launchPublisher) findConfirmedMachines(
 	if unreached := leader.silence.publishFailures(launch); len(unreached) > 0 {
 		add(slices.Collect(maps.Keys(unreached)), true)
 	}
+	leader.prefetcher.dropUnansweredStandbys(p.job, found)
 	return found
 }
 
@@ -181,13 +182,9 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 	if last == nil {
 		return nil
 	}
-	return machinesThatCompleted(view, last)
-}
-
-func machinesThatCompleted(view View, run *saltpeter.Run) map[string]bool {
 	ran := make(map[string]bool)
 	const firstTarget = 0
-	view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
+	view.TargetsOf(last.Num, firstTarget, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.OK || t.State == saltpeter.Failed || t.State == saltpeter.TimedOut {
 			ran[t.Machine] = true
 		}

@@ -20,7 +20,10 @@ const (
 	// standbyReportTime is how long a new leader postpones starting wrappers. By then, those that already wait have
 	// reconnected and been reported. Otherwise each election would add a wrapper to every machine.
 	standbyReportTime = 3 * time.Second
-	// congestedConnectTime replaces standbyConnectTime while handshakes queue.
+	// standbyConnectTime is how long a launch waits for a standby wrapper that is being started.
+	standbyConnectTime = prefetchLeadTime
+	// congestedConnectTime replaces standbyConnectTime if handshakes have queued within recentCongestion.
+	recentCongestion     = maxStandbyConnectSpread + 2*time.Second
 	congestedConnectTime = time.Minute
 )
 
@@ -39,19 +42,14 @@ type standbyStartBackoff struct {
 	notBefore time.Time // earliest time for the next attempt
 }
 
-// startStandbyWrappers starts a wrapper in advance on each matched machine. If a wrapper is already waiting there, it
-// renews that one instead. It skips a machine if the last attempt was too recent, or during the machine's maintenance.
-func (p *targetPrefetcher) startStandbyWrappers(
-	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
-) {
+// selectStandbyStarts returns the matched machines on which to start a standby wrapper now, and renews the wrappers
+// that already wait. It skips a machine if the last attempt was too recent, or during the machine's maintenance.
+func (p *targetPrefetcher) selectStandbyStarts(
+	ctx context.Context, wrapperPath string, matched []saltpeter.ResolvedMachine,
+) (machines []string) {
 	view := p.leader.state.View()
-	prestarter, currentPath := p.leader.standbyLauncherFor(view.Settings(), job)
-	if prestarter == nil || currentPath != wrapperPath {
-		return // the settings have changed since wrapperPath was computed
-	}
-
 	nowMillis := p.leader.options.Wall().UnixMilli()
-	var machines, others []string
+	var others []string
 	for i := range matched {
 		name := matched[i].Machine
 		if maintenanceWindow := view.KeptFrom(name, nowMillis); maintenanceWindow != "" {
@@ -64,22 +62,29 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		}
 	}
 	p.leader.options.Waiters.Renew(ctx, wrapperPath, others)
-	if len(machines) == 0 {
-		return
-	}
+	return machines
+}
 
-	// The wrappers spread their connections over a period, so that they don't all connect at once.
-	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
-	p.summon(ctx, prestarter, job, machines, spread)
+// connectSpread returns the period over which new wrappers spread their connections.
+func connectSpread(machines []string) time.Duration {
+	return min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
 }
 
 // summon starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
 func (p *targetPrefetcher) summon(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, spread time.Duration,
 ) {
+	if len(machines) == 0 {
+		return
+	}
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	err := prestarter.Summon(callCtx, job, machines, spread)
+	p.recordSummonResult(ctx, prestarter, job, machines, prestarter.Summon(callCtx, job, machines, spread))
+}
+
+func (p *targetPrefetcher) recordSummonResult(
+	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, err error,
+) {
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 		p.mu.Lock()
@@ -88,6 +93,7 @@ func (p *targetPrefetcher) summon(
 			if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
 				b.hasFailed = true
 			}
+			p.setStandbyStartLocked(machine, time.Time{})
 		}
 	}
 }
@@ -96,7 +102,7 @@ func (p *targetPrefetcher) summon(
 func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *saltpeter.Launch) (targets []uint32) {
 	_, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 	patience := standbyConnectTime
-	if p.leader.haveHandshakesQueued(standbyConnectTime) {
+	if p.leader.haveHandshakesQueued(recentCongestion) {
 		patience = congestedConnectTime
 	}
 	p.mu.Lock()
@@ -107,7 +113,7 @@ func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *sa
 			continue
 		}
 		// A wrapper that has connected needs a moment to get its launches.
-		if at := p.connected[machine].at; at.Before(b.startedAt) || time.Since(at) < standbyReportTime {
+		if at := p.standbys[machine].connectedAt; at.Before(b.startedAt) || time.Since(at) < standbyReportTime {
 			targets = append(targets, part.Targets[i])
 		}
 	}
@@ -122,7 +128,7 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 	defer p.mu.Unlock()
 	backoff := p.backoffs[key]
 	switch {
-	case backoff == nil || p.connected[machine].at.After(backoff.startedAt):
+	case backoff == nil || p.standbys[machine].connectedAt.After(backoff.startedAt):
 		backoff = new(standbyStartBackoff)
 		p.backoffs[key] = backoff
 	case time.Now().Before(backoff.notBefore):
@@ -133,5 +139,12 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 	backoff.notBefore = time.Now().Add(standbyStartBackoffs[step])
 	backoff.startedAt = time.Now()
 	backoff.attempts++
+	p.setStandbyStartLocked(machine, backoff.startedAt)
 	return true
+}
+
+func (p *targetPrefetcher) setStandbyStartLocked(machine string, at time.Time) {
+	times := p.standbys[machine]
+	times.startedAt = at
+	p.standbys[machine] = times
 }

@@ -189,7 +189,7 @@ func TestJobsWithTheSameTargetsPrefetchTheirOwnMembers(t *testing.T) {
 
 func TestJobsWithDifferentMembersShareOneConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true, "c": true})
 		defer h.depose()
 		h.targetByGrain()
 		other := *h.model.jobs["j"].job
@@ -201,8 +201,11 @@ func TestJobsWithDifferentMembersShareOneConfirmation(t *testing.T) {
 		h.lead()
 		time.Sleep(70 * time.Second)
 
-		if got := drainLogLines(h, "judge"); strings.Count(got, "judge") != 1 {
-			t.Errorf("got\n%s\nwant one question", got)
+		got := drainLogLines(h, "judge")
+		for _, machine := range []string{" a ", " b ", " c "} {
+			if strings.Count(got, machine) != 1 {
+				t.Errorf("got\n%s\nwant one question for each machine", got)
+			}
 		}
 	})
 }
@@ -274,7 +277,7 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 		time.Sleep(11*time.Minute + time.Second) // just past the 11th tick
 		got := drainLogLines(h, "judge", "hand", "publish")
 		if !strings.HasPrefix(got, "+45 judge a b for j\n+60 hand 10 to b\n+60 publish 10 to a\n") ||
-			strings.Count(got, "judge a b") != 2 || strings.Count(got, "to b") != 11 {
+			strings.Count(got, "b for j") != 2 || strings.Count(got, "to b") != 11 {
 			t.Error(got)
 		}
 	})
@@ -298,7 +301,9 @@ func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
 				h.targetByGrain()
 				defer h.depose()
 				h.lead()
-				time.Sleep(test.reloadAt)
+				time.Sleep(time.Second)
+				h.sched.StandbyStarted("b")
+				time.Sleep(test.reloadAt - time.Second)
 				h.model.drainLog()
 
 				h.launcher.isDemoted.Store(test.isDemoted)
@@ -374,6 +379,62 @@ func TestMachineThatMissesRegularConfirmationIsAskedAgain(t *testing.T) {
 	})
 }
 
+// The minion of b loses its role. Salt starts a new wrapper there, and fails before b has answered.
+func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(70 * time.Second)
+		h.model.drainLog()
+		standbys.mu.Lock()
+		delete(standbys.connected, "b")
+		standbys.mu.Unlock()
+		h.launcher.mu.Lock()
+		h.launcher.confirmFault = "hang"
+		h.launcher.mu.Unlock()
+		time.Sleep(36 * time.Second)
+
+		standbys.mu.Lock()
+		standbys.connected["b"] = true
+		standbys.mu.Unlock()
+		h.sched.StandbyStarted("b")
+		time.Sleep(2 * time.Minute)
+
+		if got := drainLogLines(h, "hand"); got != "" {
+			t.Errorf("launches to waiting wrappers: %q, want none", got)
+		}
+	})
+}
+
+// The wrapper of b ends when b regains its role, and another job's preparation starts the next one.
+func TestMachineIsAskedAsSoonAsItHasNewWrapper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		job := *h.model.jobs["j"].job
+		job.Schedule.Sec = "*/10"
+		h.model.putJob(&job, time.Now().Unix())
+		h.launcher.isDemoted.Store(true)
+		defer h.depose()
+		h.lead()
+		time.Sleep(time.Second)
+		h.sched.StandbyStarted("b")
+		time.Sleep(60 * time.Second)
+
+		h.launcher.isDemoted.Store(false)
+		h.sched.StandbyStarted("b")
+		time.Sleep(30 * time.Second)
+
+		// The launch at 80 s may come before or after the answer.
+		got := drainLogLines(h, "judge", "hand")
+		if !strings.Contains(got, "+80 judge b") || !strings.Contains(got, "+90 hand") {
+			t.Errorf("got\n%s\nwant a question at 80 s, and a launch to the waiting wrapper at 90 s", got)
+		}
+	})
+}
+
 // Machine b is too busy to answer the first question, but then runs the command. Machine a is off.
 func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -394,7 +455,7 @@ func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
 		h.launcher.isDemoted.Store(false)
 		time.Sleep(time.Minute)
 
-		if got, want := drainLogLines(h, "judge", "hand"), "+105 judge b for j\n+120 hand 20 to b"; got != want {
+		if got, want := drainLogLines(h, "judge", "hand"), "+105 judge b a for j\n+120 hand 20 to b"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -413,7 +474,7 @@ func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 			h.model.putJob(&wrapperless, time.Now().Unix())
 			h.lead()
 			time.Sleep(50 * time.Second)
-			if got, want := drainLogLines(h, "judge", "ring"), "+45 judge a b for j\n+45 ring b for j"; got != want {
+			if got, want := drainLogLines(h, "judge"), "+45 judge a b for j"; got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
 		})

@@ -113,6 +113,7 @@ type lastPingState struct {
 type watchedLaunchBatch struct {
 	launch      saltpeter.LaunchID
 	startedAt   time.Duration // when this leader began to send the launch, or took it over
+	lastConnect time.Duration // when one of its wrappers last connected, or 0
 	wrapperless bool          // whether the command runs without a wrapper
 	reconnected bool          // whether the batch represents a single target that reconnected after it was assumed lost
 	targets     []*watchedTarget

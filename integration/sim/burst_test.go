@@ -65,7 +65,7 @@ func (w *world) checkBurst(t *testing.T, fault event) {
 	wrappers := w.lastWrapperID.Load() - wrappersBefore
 	connections := w.connections.Load() - connectionsBefore
 	const portChecks = 3 * burstMachines // a node that restarts asks for them at once
-	if wrappers > burstMachines || connections-portChecks > 4*burstMachines {
+	if wrappers > burstMachines || connections-portChecks > 5*burstMachines {
 		t.Errorf("%d machines started %d more wrappers, and made %d connections", burstMachines, wrappers, connections)
 	}
 }

@@ -55,7 +55,7 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 
 // skippedFailingMachine reports whether r skipped a busy machine whose latest result was a failure when r ended. The
 // dependent jobs then don't start.
-// docs/chains.md: "A start that skips a busy machine starts nothing while the job is failing there."
+// docs/chains.md: "verify doesn't start if backup has skipped a busy machine on which it is failing."
 func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
 	latest := map[string]saltpeter.Target{}
 	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
@@ -115,7 +115,7 @@ func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]i
 // hasCorrectedResult reports whether a confirmed result replaced an assumed result on one of r's targets. Such a run
 // may have become ok only when a lost machine reported back, and by then another run may have decided whether the
 // dependent jobs start.
-// docs/chains.md: "Once a newer full start has a result, a late result of an older one starts nothing."
+// docs/chains.md: "Nor does it start for a late result, if a newer full start already has its result."
 func hasCorrectedResult(view *fsm.View, r *saltpeter.Run) (found bool) {
 	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		found = found || t.Replaced

@@ -17,7 +17,7 @@ const (
 
 // checkSilence checks that a result that is based on a machine's silence is recorded only after a long enough silence.
 // The silence counts both from the start of the term that recorded the result, and from when the machine sent its last
-// update that is in the log. A paused gateway may have held that update for long.
+// update that is in the log. A paused gateway may have delayed that update.
 func (w *world) checkSilence(log []*committedEntry) {
 	termStart := map[uint64]time.Time{} // time of each term's first entry, the barrier
 	lastUpdate := map[saltpeter.TargetRef]time.Time{}
@@ -62,7 +62,7 @@ func (w *world) checkSilence(log []*committedEntry) {
 					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
 					// docs/jobs.md: "A machine that misses this deadline fails, and isn't retried"
 					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
-					// docs/salt.md: "The minion checks the targets again at each start". Its answer is no silence.
+					// docs/salt.md: "The minion checks the targets again at each start". A refusal needs no wait.
 					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors")
 					// A lost target has already been silent for long enough.
 					// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"

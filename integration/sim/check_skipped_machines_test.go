@@ -39,7 +39,8 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 				// failures while they are down."
 				maybeFailed++
 			case t.State == saltpeter.Unreachable && (def.Unreachable != 0 || r.Cause == saltpeter.CauseCatchUp):
-				// docs/rollouts.md: "Neither do machines that unreachable or catch_up allows to be down."
+				// docs/rollouts.md: "Neither does a machine that unreachable tolerates, or one that is still down in a
+				// catch-up run."
 			case t.State == saltpeter.Unreachable && strings.HasPrefix(t.Text, "was being rebooted by"):
 				// docs/rollouts.md: "A machine doesn't count if it was down when the run began, or another job is
 				// rebooting it."

@@ -139,7 +139,15 @@ func (w *world) mayMatchNoMachine(view *fsm.View, run *saltpeter.Run) bool {
 	job, _ := view.Definition(run.Digest)
 	role := &roleRun{targets: strings.Join(job.Targets, " ")}
 	from := time.UnixMilli(run.ClaimedMillis).Add(-matchLeadTime)
-	return job.TargetType == "compound" && !slices.ContainsFunc(w.plan.machines, func(machine string) bool {
+	// saltclient/DESIGN.md: "Lost data, a failed lookup, and for pillar targets a pillar with _errors are unusable."
+	if job.TargetType == "compound" && w.salt.lookupFailures.overlaps(from, time.UnixMilli(run.EndedMillis)) {
+		return true
+	}
+	machines := w.plan.machines
+	if len(run.Machines) > 0 {
+		machines = run.Machines
+	}
+	return job.TargetType == "compound" && !slices.ContainsFunc(machines, func(machine string) bool {
 		copies := w.salt.copiesDuring(role, machine, from, time.UnixMilli(run.EndedMillis))
 		return isAll(copies.own, wantedRole) && isAll(copies.cached, wantedRole)
 	})
@@ -199,7 +207,7 @@ func (w *world) checkResultOfMember(run *roleRun, target *targetHistory, hasRun 
 	copies := w.salt.copiesDuring(run, target.machine, from, to)
 	state := target.latest.State
 
-	// docs/salt.md: "Frequent jobs therefore put no load on Salt, and keep running if all masters are down."
+	// docs/salt.md: "While a machine's masters fail, its last check or run counts instead."
 	if hasRun && !slices.Contains(copies.own, wantedRole) && w.salt.didAllMastersAnswer(from, to) {
 		w.history.failf("targets", "%s ran on %s, whose own copies are %v", run.id, target.machine, copies.own)
 	}
@@ -246,6 +254,9 @@ func (w *world) checkCommandsWithoutWrapper(n *node) {
 			}
 		case recorded.State == saltpeter.Failed && strings.Contains(readOutput(n, target), "its pillar has errors"):
 			// saltclient/DESIGN.md: "not-started if its pillar has errors (failed without the wrapper)"
+			if command != nil {
+				w.history.failf("G4", "%s on %s was refused, but was executed", key.run, key.machine)
+			}
 		case recorded.State == saltpeter.OK, recorded.State == saltpeter.Failed:
 			output := readOutput(n, target)
 			if command == nil || command.result == nil || command.result.Code != recorded.Code ||

@@ -47,6 +47,9 @@ type saltFaults struct {
 	// falseErrRate is the probability that Publish returns an error although it sent the launch.
 	resolveErrRate, publishErrRate, falseErrRate, dropRate, lateRate, duplicateRate float64
 
+	// callCost is how long each call of a minion keeps Salt busy. Calls queue, and so delay the masters' answers too.
+	callCost time.Duration
+
 	usesFailover  bool     // each minion listens to one master at a time
 	omitsUncached bool     // as Salt 3008 does
 	withoutRole   []string // the machines that begin with otherRole

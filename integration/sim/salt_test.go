@@ -27,6 +27,8 @@ type fakeSalt struct {
 	roles    map[string]string       // what each machine's sources say
 	isBroken map[string]bool         // whether each machine's pillar fails to render
 	commands []*saltCommand          // of jobs without a wrapper
+	calls    int                     // that minions have got
+	idleAt   time.Time               // when Salt will have handled them
 }
 
 // saltMaster adds delays and the plan's random faults to a fake master. Only its own node can call it.
@@ -65,6 +67,29 @@ func newFakeSalt(w *world) *fakeSalt {
 	return s
 }
 
+// queueCalls adds calls of minions to Salt's queue, and returns the time until all are done.
+func (s *fakeSalt) queueCalls(count int) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls += count
+	backlog := max(time.Until(s.idleAt), 0) + time.Duration(count)*s.w.plan.salt.callCost
+	s.idleAt = time.Now().Add(backlog)
+	return backlog
+}
+
+// awaitCall waits until a minion has run one call. Real minions share the cores, so none of them answers before three
+// quarters of the queue's work is done.
+func (s *fakeSalt) awaitCall(ctx context.Context) error {
+	if s.w.plan.salt.callCost == 0 {
+		return nil
+	}
+	doneAt := time.Now().Add(s.queueCalls(1))
+	if err := s.w.sleepContext(ctx, time.Millisecond); err != nil { // the other minions get the same job
+		return err
+	}
+	return s.w.sleepContext(ctx, max(time.Until(doneAt), s.queueCalls(0)*3/4))
+}
+
 // Run implements salt.Master.
 func (*saltMaster) Run(ctx context.Context) error {
 	<-ctx.Done()
@@ -75,7 +100,7 @@ func (*saltMaster) Run(ctx context.Context) error {
 func (m *saltMaster) beginCall(ctx context.Context, name string, errRate float64) error {
 	w := m.node.w
 	m.node.gate.wait()
-	err := w.sleepContext(ctx, w.randDuration(w.plan.salt.maxDelay))
+	err := w.sleepContext(ctx, w.randDuration(w.plan.salt.maxDelay)+w.salt.queueCalls(0)/4)
 	m.node.gate.wait()
 	if err != nil {
 		return fmt.Errorf("%w: %w", saltclient.ErrUnreachable, err)
@@ -86,6 +111,16 @@ func (m *saltMaster) beginCall(ctx context.Context, name string, errRate float64
 		return fmt.Errorf("%w: a simulated failure", saltclient.ErrUnreachable)
 	}
 	return nil
+}
+
+// KeyMarks reports keys that never change. The leader then probes the minions, as it does on a real master.
+func (m *saltMaster) KeyMarks(ctx context.Context, _ string) (saltclient.KeyFingerprints, error) {
+	marks := map[string]string{}
+	for _, name := range m.node.w.plan.machines {
+		marks[name] = name
+	}
+	_, err := m.Health(ctx)
+	return saltclient.KeyFingerprints{Marks: marks}, err
 }
 
 // Resolve implements saltclient.Master.
@@ -101,7 +136,15 @@ func (m *saltMaster) Ping(ctx context.Context, p saltclient.Ping, answered func(
 	if err := m.beginCall(ctx, "ping", 0); err != nil {
 		return err
 	}
-	return m.FakeMaster.Ping(ctx, p, answered)
+	var replies sync.WaitGroup
+	defer replies.Wait()
+	return m.FakeMaster.Ping(ctx, p, func(minion string) {
+		replies.Go(func() {
+			if m.node.w.salt.awaitCall(ctx) == nil {
+				answered(minion)
+			}
+		})
+	})
 }
 
 // Publish implements saltclient.Master. It may fail before or after it sends the job, and minions may miss the job.
@@ -143,7 +186,7 @@ func (s *fakeSalt) receive(job salttest.Job) {
 			}
 			m := w.machineByName(job.Minion)
 			boots := w.bootCount(job.Minion)
-			if w.sleepContext(w.ctx, delay) != nil {
+			if s.awaitCall(w.ctx) != nil || w.sleepContext(w.ctx, delay) != nil {
 				return
 			}
 			m.gate.wait()

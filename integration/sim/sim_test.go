@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
@@ -234,9 +236,13 @@ func (w *world) quiesce() bool {
 	}
 	rolloutTime := time.Duration(len(w.plan.traits)) * 2 * rebootTimeout
 	return w.waitFor(200*time.Second+rolloutTime, "every run and every wrapper to end", func() bool {
-		// Repeat this on every poll, because some standby wrappers start late.
-		for _, m := range w.machines {
-			m.stopStandbyWrappers()
+		// Repeat this on every poll, because some standby wrappers start late. A wrapper that is stopped between a
+		// launch and its grant would fail that start.
+		isLaunched := func(t *targetHistory) bool { return t.latest.State == saltpeter.Launched }
+		if !slices.ContainsFunc(w.commits.targetHistories(), isLaunched) {
+			for _, m := range w.machines {
+				m.stopStandbyWrappers()
+			}
 		}
 		return w.describeUnfinished() == ""
 	})

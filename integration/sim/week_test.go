@@ -102,8 +102,8 @@ func TestWeek(t *testing.T) {
 	if !ok {
 		hours = 1
 	}
-	if hours > 7*24 {
-		t.Fatal("SIM_HOURS can be at most 168, because the test knows the jobs' times for one week")
+	if hours < 1 || hours > 7*24 {
+		t.Fatal("SIM_HOURS must be 1 to 168, because the test knows the jobs' times for one week")
 	}
 	seed, _ := selectedSeeds(t, 1)
 	dir := memoryTempDir(t)
@@ -130,6 +130,9 @@ func TestWeek(t *testing.T) {
 		}
 
 		w.checkGrowth(samples)
+		if _, isKept := w.nodes[2].proc.Load().state.View().Run(1); isKept && len(samples) > 6 {
+			w.history.failf("growth", "the history hasn't rolled over")
+		}
 		w.shutdown()
 		w.reportResult()
 	})

@@ -14,7 +14,6 @@ import (
 	"encoding/pem"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -207,9 +206,8 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		}
 		// A job can make the minion check a second expression. On a mismatch, ret is the minion's refusal.
 		ret, matched := f.checkMinionSideMatch(id, master, p)
-		if terms, ok := stringList(p.Kwargs["tgt"]); ok && p.Function == "match.compound" {
-			question := saltclient.TargetExpression{Type: "compound", Text: terms}
-			ret.Stdout = strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
+		if p.Function == "match.compound" && f.runJob == nil {
+			ret.Stdout = f.printedAnswer(id, master, p)
 		} else if matched {
 			f.executions[p.ID][id]++
 			if f.runJob != nil {
@@ -217,6 +215,7 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 				continue
 			}
 			ret = f.execute(id, p)
+			ret.Stdout = f.printedAnswer(id, master, p) + ret.Stdout
 		}
 		f.sendReturn(id, master, p.ID, ret)
 	}

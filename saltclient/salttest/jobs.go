@@ -54,7 +54,9 @@ func (f *Fleet) ForgetJobsBefore(cutoff time.Time) {
 // newJob returns the job that a minion makes of a publication. f.mu must be held.
 func (f *Fleet) newJob(id, master string, p *saltclient.Publication) Job {
 	wrappers, declined := f.renderWrapperStarts(id, master, p)
+	answer := f.printedAnswer(id, master, p)
 	reply := func(ret saltclient.Return) {
+		ret.Stdout = answer + ret.Stdout
 		if declined != "" {
 			ret.Code = 1
 			ret.Stdout += declined
@@ -66,7 +68,27 @@ func (f *Fleet) newJob(id, master string, p *saltclient.Publication) Job {
 	return Job{Publication: p, Minion: id, Wrappers: wrappers, Reply: reply}
 }
 
+// printedAnswer returns the beginning of the output of a job that asks whether the minion matches, or else "".
+func (f *Fleet) printedAnswer(id, master string, p *saltclient.Publication) string {
+	if terms, ok := stringList(p.Kwargs["tgt"]); ok && p.Function == "match.compound" {
+		question := saltclient.TargetExpression{Type: "compound", Text: terms}
+		return strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
+	}
+	command, _ := p.Kwargs["cmd"].(string)
+	found := answerPattern.FindStringSubmatch(command)
+	switch {
+	case found == nil:
+		return ""
+	case f.matchesMinionLocalData(id, master, compoundOfLiterals(found[1])):
+		return "True\n"
+	default:
+		return "False\n"
+	}
+}
+
 var (
+	answerPattern = regexp.MustCompile(
+		`^/bin/sh -c 'echo \$0; exec "\$@"' {{ salt\['match\.compound'\]\(\[(.*?)\]\) }} `)
 	flagPattern = regexp.MustCompile(` --(id|token|urls|place|window|spread) '?([^' {]+)`)
 	// bundlePartPattern matches the launches of a bundle that share a condition. It captures their table by minion,
 	// and the condition's terms.
