@@ -200,7 +200,7 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 	}
 
 	// The mapping's own keys override the merged ones.
-	ownKeys := make(map[string]*yamlValue)
+	ownFields := make(map[string]yamlField)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		keyNode, valueNode := n.Content[i], n.Content[i+1]
 		if keyNode.Tag == "!!merge" {
@@ -209,16 +209,19 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 
 		key := d.decodeKey(keyNode, path)
 		name := key.keyName()
-		if first := ownKeys[name]; first != nil {
-			d.reportDuplicateKey(first, key, path)
-		} else {
-			ownKeys[name] = key
+		first, isRepeat := ownFields[name]
+		if isRepeat {
+			d.reportDuplicateKey(first.key, key, path)
 		}
 
 		child := d.decode(valueNode, joinPath(path, name), depth+1)
 		child.size += len(name)
 		out.addChildSizes(child)
-		builder.set(yamlField{name: name, key: key, val: child.val, isRepeat: ownKeys[name] != key})
+		field := yamlField{name: name, key: key, val: child.val, firstVal: first.val}
+		builder.set(field)
+		if !isRepeat {
+			ownFields[name] = field
+		}
 	}
 	return out
 }

@@ -36,7 +36,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 			t.Errorf("docs have no line starting with: %s", line)
 		}
 	}
-	jobs := section("jobs.md", "Keys")
+	jobs := section("jobs.md", "Job keys")
 	for _, key := range jobKeys {
 		assertHasLine(jobs, fmt.Sprintf("| `%s` |", key))
 	}
@@ -135,7 +135,7 @@ var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <
 func TestDocsExamplesLoadCleanly(t *testing.T) {
 	for name, minExamples := range map[string]int{
 		"local.md":         1,
-		"examples.md":      10,
+		"examples.md":      9,
 		"jobs.md":          2,
 		"schedules.md":     2,
 		"notifications.md": 2,

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -108,8 +109,24 @@ func readJob(
 	// Any key that no step has looked up is unknown.
 	r.forEachUnknownKey(r.warnUnknownKey)
 	r.warnEmptyKeys()
+	r.warnOfJinjaNone()
+	r.suspectLostName()
 	r.checkEncodedSize(f)
 	return r.job
+}
+
+// warnOfJinjaNone warns of the word that Jinja writes for an empty variable. As a timeout, it removes the limit.
+func (r jobReader) warnOfJinjaNone() {
+	for _, f := range r.mapping.fields {
+		if f.val.text != "None" || !slices.Contains(r.used, f.name) {
+			continue
+		}
+		hint, effect := "write a value, or leave the key out", ""
+		if strings.HasSuffix(f.name, "timeout") {
+			hint, effect = "write a duration, or 0 for no limit", ": there is no limit"
+		}
+		r.warn(f, hint, "is None, which Jinja writes for an empty variable%s", effect)
+	}
 }
 
 // readOrIgnore calls read for a key that earlier versions ignored, so that existing files may have anything in it. If
@@ -119,6 +136,7 @@ func (r jobReader) readOrIgnore(read func(jobReader)) {
 	trial := *r.mapReader
 	trial.problemReport = new(problemReport)
 	read(jobReader{&trial, r.job})
+	r.used = trial.used
 
 	if trial.errorCount > 0 {
 		*r.job = jobBefore
@@ -145,7 +163,7 @@ func (r jobReader) reportMissingKey(key, hint string) {
 
 	// The user may have written a synonym, such as "cmd" for "command".
 	if f, ok := findKeySynonym(r.mapping, key); ok {
-		r.used[f.name] = true // don't report it again as an unknown key
+		r.used = append(r.used, f.name) // don't report it again as an unknown key
 		r.errorf(f.key.pos(), r.keyPath(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job",
 			key, f.name)
 		return

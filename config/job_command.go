@@ -22,6 +22,9 @@ func (r jobReader) readCommand() {
 	}
 
 	r.readEnv()
+	if f, ok := r.lookUpKey("command"); ok && r.job.Function == "" && r.job.Shell == "" {
+		r.warnOfShellTraps(f, r.job.Env)
+	}
 	r.readSecrets()
 	r.readProcessLimits()
 	if r.job.Function != "" {
@@ -101,6 +104,49 @@ func (r *mapReader) warnOfHiddenFailure(f yamlField, command, subject string) {
 			"the %s succeeds even if %s fails: only the exit code of the pipe's last command counts",
 			subject, failure.Program)
 	}
+}
+
+// warnOfShellTraps warns if YAML's joining of lines, or Bash's syntax, makes a command do something else than it says.
+func (r *mapReader) warnOfShellTraps(f yamlField, env map[string]string) {
+	path := r.keyPath(f.name)
+	joins, lines := f.val.findJoinedLines()
+	if i, trap, found := script.FindWrongJoin(f.val.text, joins); found {
+		pos := f.val.src.locateScalar(lines[i], 1, strings.TrimSpace(f.val.src.line(lines[i])))
+		r.warnPreexistingIssuef(pos, path, trap.Fix, "%s", trap.Problem)
+	}
+	if trap, found := script.FindBashSyntax(f.val.text, env); found {
+		r.warnPreexistingIssuef(f.pos(), path, trap.Fix, "%s", trap.Problem)
+	}
+}
+
+// findJoinedLines returns the offsets in a scalar's text where YAML has turned a line break into a space, and the
+// number of the line after each. It stops at the first line that the text doesn't have as written.
+func (v *yamlValue) findJoinedLines() (offsets, lines []int) {
+	first := v.src.line(v.line)[v.src.byteOffsetOfChar(v.line, v.charCol-1):]
+	if anchor, rest, _ := strings.Cut(first, " "); strings.HasPrefix(anchor, "&") {
+		first = strings.TrimSpace(rest)
+	}
+	if strings.HasPrefix(first, ">") {
+		first = ""
+	} else if v.quoted && first != "" {
+		first = first[1:]
+	}
+
+	rest, isAsWritten := strings.CutPrefix(v.text, strings.TrimSpace(first))
+	for n := v.line + 1; isAsWritten && strings.TrimSpace(rest) != "" && n <= len(v.src.lines); n++ {
+		line := strings.TrimSpace(v.src.line(n))
+		if line == "" {
+			continue
+		}
+		after := strings.TrimLeft(rest, " \t\n")
+		gap := rest[:len(rest)-len(after)]
+		if gap != "" && len(rest) < len(v.text) && !strings.Contains(gap, "\n") {
+			offsets = append(offsets, len(v.text)-len(after)-1)
+			lines = append(lines, n)
+		}
+		rest, isAsWritten = strings.CutPrefix(after, line)
+	}
+	return offsets, lines
 }
 
 const droppedNegationText = "begins with a ! that YAML drops, which reverses the command's result"

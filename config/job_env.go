@@ -21,6 +21,12 @@ func (r jobReader) readEnv() {
 	r.job.Env = make(map[string]string, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		r.readEnvVar(entry)
+		_, jobHasKey := r.mapping.field(entry.name)
+		isUsed := strings.Contains(r.job.Command, "$"+entry.name) || strings.Contains(r.job.Command, "${"+entry.name)
+		if jobKeySet()[entry.name] && !jobHasKey && !isUsed {
+			r.warnf(entry.key.pos().redacted(), r.keyPath("env."+entry.name), "for the job's key, indent it like env",
+				"only sets a variable, because it is under env")
+		}
 	}
 
 	// Warn about values such as $HOME/bin. A value may refer to any variable, so this needs all of them to be read.

@@ -142,6 +142,7 @@ var disablingValueByKey = map[string]bool{
 func (r jobReader) warnUnknownKey(f yamlField) {
 	pos, path := f.key.pos(), r.keyPath(f.name)
 	key := canonicalKey(f.name)
+	r.suspectIndentedJob(f)
 	if triesToDisableJob(f) {
 		hint := "write schedule: never, or pause it: spctl jobs pause"
 		r.warnIgnoredf(pos, path, hint, "%s does nothing: the job still runs", f.name)

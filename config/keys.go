@@ -20,10 +20,16 @@ var settingKeys = sync.OnceValue(func() map[string]bool {
 		&settingsWithJobDefaults{Settings: saltpeter.DefaultSettings()},
 	}
 	r.readAll()
-	return r.used
+	return sets.Of(r.used)
 })
 
 var jobKeySet = sync.OnceValue(func() map[string]bool { return sets.Of(jobKeys) })
+
+// IsJobKey reports whether jobs have a key of this name.
+func IsJobKey(name string) bool { return jobKeySet()[name] }
+
+// IsSettingKey reports whether saltpeter_config has a key of this name.
+func IsSettingKey(name string) bool { return settingKeys()[name] }
 
 // allKnownKeys returns every predefined key that a configuration file can contain. User-chosen names are not included.
 var allKnownKeys = sync.OnceValue(func() map[string]bool {

@@ -65,6 +65,11 @@ func parseYAML(text string) (root *yaml.Node, secondDocLine int, err error) {
 		}
 	}()
 
+	if surrogatePairPattern.MatchString(text) {
+		text = surrogatePairPattern.ReplaceAllString(text, hiddenBackslash+"u$1"+hiddenBackslash+"u$2")
+		defer func() { restoreSurrogatePairs(root) }()
+	}
+
 	dec := yaml.NewDecoder(strings.NewReader(text))
 	var doc, next yaml.Node
 	err = dec.Decode(&doc)

@@ -15,8 +15,8 @@ import (
 type mapReader struct {
 	*problemReport
 	mapping *yamlValue
-	path    string          // the dotted path of the mapping, such as "backup.retry"
-	used    map[string]bool // the keys that have been looked up
+	path    string   // the dotted path of the mapping, such as "backup.retry"
+	used    []string // the keys that have been looked up
 	// secret is true if the values may contain a password. Problems then name only the key, and omit the source line.
 	secret bool
 }
@@ -26,7 +26,7 @@ func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReade
 		problemReport: rep,
 		mapping:       mapping,
 		path:          path,
-		used:          make(map[string]bool, len(mapping.fields)),
+		used:          make([]string, 0, len(jobKeys)),
 	}
 }
 
@@ -36,7 +36,7 @@ func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 // lookUpKey returns the field for key, and records the lookup so that the key is not reported as unknown. The boolean
 // is false if the key is absent or its value is empty.
 func (r *mapReader) lookUpKey(key string) (yamlField, bool) {
-	r.used[key] = true
+	r.used = append(r.used, key)
 	f, ok := r.mapping.field(key)
 	return f, ok && f.val.kind != kindNull
 }
@@ -61,7 +61,7 @@ func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader 
 // forEachUnknownKey calls fn for every key of the mapping that has not been looked up.
 func (r *mapReader) forEachUnknownKey(fn func(f yamlField)) {
 	for _, f := range r.mapping.fields {
-		if !r.used[f.name] {
+		if !slices.Contains(r.used, f.name) {
 			fn(f)
 		}
 	}
@@ -97,7 +97,7 @@ var requiredKeys = sets.Of(append([]string{"schedule", "command", "targets"}, re
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
 func (r *mapReader) warnEmptyKeys() {
 	for _, f := range r.mapping.fields {
-		isKnownAndEmpty := r.used[f.name] && f.val.kind == kindNull
+		isKnownAndEmpty := slices.Contains(r.used, f.name) && f.val.kind == kindNull
 		if !isKnownAndEmpty || requiredKeys[f.name] { // an empty required key gets an error elsewhere
 			continue
 		}

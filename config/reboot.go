@@ -43,9 +43,9 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	sub := r.nestedMapReader(f, rebootKeys)
 	j := r.job
 	j.Reboot = &saltpeter.Reboot{
-		If:      sub.readRebootCommand("if"),
-		Command: sub.readRebootCommand("command"),
-		Check:   sub.readRebootCommand("check"),
+		If:      sub.readRebootCommand("if", j.Env),
+		Command: sub.readRebootCommand("command", j.Env),
+		Check:   sub.readRebootCommand("check", j.Env),
 		Timeout: sub.readDuration("timeout", defaultRebootTimeout, minRebootTimeout, maxRebootTimeout),
 	}
 	sub.rejectUnknownKeys("reboot", rebootKeys)
@@ -86,7 +86,7 @@ func (r jobReader) rejectOutdentedReboot(reboot yamlField) {
 		f, isMisplaced := r.lookUpKey(name)
 		if isMisplaced && name == "command" { // the job has such a key too
 			followsEmptyKey := reboot.val.kind == kindNull && reboot.val.text == "" && f.key.line > reboot.key.line
-			isMisplaced = followsEmptyKey && (f.isRepeat || rebootPattern.MatchString(f.val.text))
+			isMisplaced = followsEmptyKey && (f.firstVal != nil || rebootPattern.MatchString(f.val.text))
 		}
 		if isMisplaced {
 			r.reportError(f, "indent it under reboot", "is a key of reboot, not of the job")
@@ -94,7 +94,7 @@ func (r jobReader) rejectOutdentedReboot(reboot yamlField) {
 	}
 }
 
-func (r *mapReader) readRebootCommand(key string) string {
+func (r *mapReader) readRebootCommand(key string, env map[string]string) string {
 	command := strings.TrimSpace(r.readString(key, ""))
 	switch f, ok := r.mapping.field(key); {
 	case ok && f.val.isListOrMap(): // readString has reported it
@@ -104,6 +104,9 @@ func (r *mapReader) readRebootCommand(key string) string {
 		r.reportError(f, "write a command, or leave it out", "is empty")
 	case ok && key == "check":
 		r.warnOfHiddenFailure(f, command, "check")
+	}
+	if f, ok := r.lookUpKey(key); ok {
+		r.warnOfShellTraps(f, env)
 	}
 	return command
 }

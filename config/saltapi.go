@@ -72,7 +72,7 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 
 	hasOnePasswordSource := countNonEmpty(endpoint.PasswordFile, endpoint.PasswordEnv) == 1
 	if f, ok := sub.mapping.field("password"); ok {
-		sub.used["password"] = true // don't report it again as an unknown key
+		sub.used = append(sub.used, "password") // don't report it again as an unknown key
 		// Don't put the password into the message, because others can read it.
 		sub.errorf(f.key.pos(), sub.keyPath("password"), "write password_file: /path or password_env: NAME",
 			"a password can't be written here: every node stores and shows the configuration")

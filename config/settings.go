@@ -3,7 +3,6 @@ package config
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -236,7 +235,7 @@ func (r settingsReader) warnUnknownKey(f yamlField) {
 	pos := f.key.pos()
 	path := r.keyPath(f.name)
 	// Every valid setting has been looked up by now, so r.used lists them all.
-	validKeys := slices.Sorted(maps.Keys(r.used))
+	validKeys := slices.Compact(slices.Sorted(slices.Values(r.used)))
 
 	r.suspectMaintenance(f)
 	for _, intended := range suggest.Nearest(f.name, validKeys) {

@@ -2,12 +2,14 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/jsonkeys"
 	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
@@ -30,6 +32,19 @@ func (a *activeConfig) jobDigest(name string) (saltpeter.Digest, bool) {
 		return saltpeter.Digest{}, false
 	}
 	return a.Jobs[i].Digest, true
+}
+
+// job returns the definition of an active job.
+func (a *activeConfig) job(name string) (*saltpeter.Job, bool) {
+	digest, _ := a.jobDigest(name)
+	return a.definition(digest)
+}
+
+// removesJob reports whether the files no longer have an active job.
+func (r *Result) removesJob(active *activeConfig, name string) bool {
+	_, isActive := active.jobDigest(name)
+	_, isDefined := r.targetsPos[name]
+	return isActive && !isDefined
 }
 
 // writtenKeys returns the values in a mapping that was stored as the user wrote it.
@@ -94,11 +109,7 @@ func (r *problemReport) suspectMisspelledJob(f yamlField) {
 		r.suspectTypo(field.key.pos(), joinPath(f.name, field.name),
 			"write "+intended+"; to stop the job, write schedule: never or delete it",
 			"would remove the active job "+f.name+": "+field.name+" is not a key of a job",
-			func(active *activeConfig, files *Result) bool {
-				_, isActive := active.jobDigest(f.name)
-				_, isDefinedElsewhere := files.targetsPos[f.name]
-				return isActive && !isDefinedElsewhere
-			})
+			func(active *activeConfig, files *Result) bool { return files.removesJob(active, f.name) })
 		return
 	}
 }
@@ -113,13 +124,62 @@ func (r jobReader) suspectMisspelledKey(f yamlField, intended string) {
 	r.suspectTypo(f.key.pos(), r.keyPath(f.name), "write "+intended+"; to drop the key, delete it",
 		"would take "+intended+" from the active job "+job.Name+": "+f.name+" is not a key of a job",
 		func(active *activeConfig, _ *Result) bool {
-			digest, _ := active.jobDigest(job.Name)
-			activeJob, isActive := active.definition(digest)
+			activeJob, isActive := active.job(job.Name)
 			if !isActive {
 				return false
 			}
 			before, after := writtenKeys(activeJob.Written), writtenKeys(job.Written)
 			return before[f.name] == nil && before[intended] != nil && !bytes.Equal(before[intended], after[intended])
+		})
+}
+
+// suspectLostName records that a job repeats its command or function. If that is new while an active job is gone, the
+// line with that job's name was probably lost.
+func (r jobReader) suspectLostName() {
+	job := r.job
+	for _, key := range []string{"command", "function"} {
+		f, _ := r.mapping.field(key)
+		if f.firstVal == nil {
+			continue
+		}
+		first := strings.TrimSpace(f.firstVal.text)
+		r.suspectTypo(f.key.pos(), r.keyPath(key),
+			"restore the job's name above; to remove a job, delete all its lines",
+			"would remove an active job, and run its "+key+" as "+job.Name+": "+key+" is written twice",
+			func(active *activeConfig, files *Result) bool {
+				ranFirst := func(name string) bool {
+					before, isActive := active.job(name)
+					return isActive && strings.TrimSpace(cmp.Or(before.Function, before.Command)) == first &&
+						len(jsonkeys.Differing(before.Written, job.Written)) > 0
+				}
+				var removed []string
+				for _, j := range active.Jobs {
+					if files.removesJob(active, j.Name) {
+						removed = append(removed, j.Name)
+					}
+				}
+				if _, isActive := active.jobDigest(job.Name); isActive {
+					return len(removed) > 0 && ranFirst(job.Name)
+				}
+				return len(removed) > 1 && slices.ContainsFunc(removed, ranFirst) // one of them was renamed
+			})
+	}
+}
+
+// suspectIndentedJob records that a job ignores its key f. If f is new, and an active job of that name is gone, then
+// that job was indented by mistake.
+func (r jobReader) suspectIndentedJob(f yamlField) {
+	job, hasKeys := r.job, f.val.kind == kindMap
+	r.suspectTypo(f.key.pos(), r.keyPath(f.name), "write its name at the left margin; to remove it, delete its lines",
+		"would remove the active job "+f.name+": it is indented under "+job.Name,
+		func(active *activeConfig, files *Result) bool {
+			if !files.removesJob(active, f.name) {
+				return false
+			}
+			if activeJob, isActive := active.job(job.Name); isActive {
+				return writtenKeys(activeJob.Written)[f.name] == nil
+			}
+			return hasKeys // a renamed job may have had any other key before
 		})
 }
 

@@ -43,7 +43,7 @@ func ParseUntrusted(files []File) *Result {
 		if values > maxUntrustedValues {
 			return resultOfFailedLoad(saltpeter.Problem{
 				File: f.Name, Level: LevelError, Hint: "use an admin's token",
-				Message: "the files have too many keys and values for a preview",
+				Message: "the files have too many keys and values for a preview: over 4 million, by a rough count",
 			}, files, nil)
 		}
 		samples[i].Data = firstEntries(f.Data)

@@ -29,8 +29,8 @@ type yamlField struct {
 	name string // the key's text
 	key  *yamlValue
 	val  *yamlValue
-	// isRepeat is true if the mapping has this key twice, and the value is the later one.
-	isRepeat bool
+	// firstVal is the value that val replaces, if the mapping has this key twice.
+	firstVal *yamlValue
 }
 
 // listItem wraps the list item v in a field with a name such as "targets[2]", so that an error message can point at the

@@ -94,6 +94,51 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 	}
 }
 
+func TestLeadRejectsJobThatLosesItsName(t *testing.T) {
+	const (
+		keys   = "  schedule: '@daily'\n  targets: m1\n"
+		purge  = "purge:\n" + keys + "  command: purge && x\n"
+		twin   = "twin:\n  schedule: '@weekly'\n  targets: m2\n  command: purge && x\n"
+		before = "backup:\n" + keys + "  command: a && b\n" + purge + twin +
+			"old:\n" + keys + "  command: first\n  command: second\n  purge: true\n" +
+			"same:\n" + keys + "  command: a > b\n  command: a > b\n"
+	)
+	for _, tc := range []struct {
+		name    string
+		edits   []string
+		wantErr string
+	}{
+		{"commented out", []string{"\npurge:", "\n#purge:"}, "run its command as backup"},
+		{"same command", []string{"twin:\n", ""}, "run its command as purge"},
+		{"beside a rename", []string{"\npurge:", "\n#purge:", "backup:", "dump:"}, "run its command as dump"},
+		{"indented", []string{purge, "  purge:\n    targets: m1\n    command: x\n"}, "remove the active job purge"},
+
+		{"deleted", []string{purge, ""}, ""},
+		{"renamed", []string{"\npurge:", "\ntidy:", "old:", "older:"}, ""},
+		{"only repeated", []string{"a && b\n", "a && b\n  command: c\n"}, ""},
+		{"deleted beside an edited repeat", []string{twin, "", "second", "third"}, ""},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			runWithNode(t, func(n *testNode) {
+				leader := &fakeLeadership{}
+				n.stateMu.Lock()
+				n.Definition = leader.definition
+				n.stateMu.Unlock()
+				defer n.startLeading(leader, false)()
+				n.writeText(before)
+				n.assertActive(leader, "before the edit", true)
+
+				n.writeText(strings.NewReplacer(tc.edits...).Replace(before))
+
+				n.assertActive(leader, "after the edit", tc.wantErr == "")
+				if n.hasProblem(config.LevelError, tc.wantErr) != (tc.wantErr != "") {
+					t.Errorf("problems = %v, want the error %q", n.Problems(), tc.wantErr)
+				}
+			})
+		})
+	}
+}
+
 func TestStartupRejectsTypoMadeWhileDown(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		leader := &fakeLeadership{holders: MembersWithSameFiles{All: true, Most: true, Came: true}}

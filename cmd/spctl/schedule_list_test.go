@@ -14,7 +14,7 @@ func TestScreensShowAllEntriesOfSchedule(t *testing.T) {
 	addr := serve(t, n)
 
 	for line, want := range map[string]string{
-		"jobs":                                  "and 11:17 daily",
+		"jobs":                                  "; 11:17 daily",
 		"jobs,show,sync":                        "0 0 * * * * *; 0 17 11 * * * *",
 		"jobs,explain,--job,sync,-n,30,-o,json": "T11:17",
 		"jobs,explain,--expr,17 11 * * *,--expr,@daily,-o,json": "T11:17",

@@ -15,6 +15,7 @@ package cronexpr
 import (
 	"cmp"
 	"math"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -101,16 +102,29 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
 		return nil, errs
 	}
-	if isDayMatchAmbiguous(fields, opts) {
-		s.warnings = append(s.warnings, "dom and dow are both restricted: the job runs only on days that match both "+
-			"(write day_match: and to say so, or day_match: or for days that match either)")
-	}
+	s.warnings = findLikelyMistakes(fields, opts)
 
 	s.setZone(opts.Location)
 	s.firstTimeOfDay = int64(s.nextTimeOfDay(0))
 	s.lastWallSecond = s.endOfLastMatchingDay()
 	s.description = s.describe()
 	return s, nil
+}
+
+func findLikelyMistakes(f Fields, opts Options) (warnings []string) {
+	if isDayMatchAmbiguous(f, opts) {
+		warnings = append(warnings, "dom and dow are both restricted: the job runs only on days that match both "+
+			"(write day_match: and to say so, or day_match: or for days that match either)")
+	}
+	if trimSpace(f.Dom) == "?" && strings.IndexAny(trimSpace(f.Dow), "1234567") == 0 {
+		warnings = append(warnings, "1 is Monday here, but Sunday in Quartz, where the ? comes from "+
+			"(write the days' names, such as mon-fri, or * instead of ?)")
+	}
+	if trimSpace(f.Min) == "*" && strings.HasPrefix(trimSpace(f.Hour), "*/") && trimSpace(f.Hour) != "*/1" {
+		warnings = append(warnings, "the minute is *, so the job runs all through each of these hours "+
+			"(for one run, write 0 for the minute and any second; otherwise write 0-59)")
+	}
+	return warnings
 }
 
 // isDayMatchAmbiguous reports whether a schedule restricts both the day of the month and the day of the week, but

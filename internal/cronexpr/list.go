@@ -20,7 +20,7 @@ func ParseList(exprs []string, opts Options) (*Schedule, error) {
 		list.filter = entry.filter
 		descriptions = append(descriptions, entry.describeFields())
 	}
-	list.description = strings.Join(descriptions, " and ") + list.describeOptions()
+	list.description = strings.Join(descriptions, "; ") + list.describeOptions()
 	return list, nil
 }
 

@@ -72,7 +72,7 @@ func TestListExplainsAllEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if got, want := list.Description(), "Fri 08:30 and Sun 11:00, except holidays (Europe/Zurich)"; got != want {
+	if got, want := list.Description(), "Fri 08:30; Sun 11:00, except holidays (Europe/Zurich)"; got != want {
 		t.Errorf("description = %q, want %q", got, want)
 	}
 	want := []SkippedDay{{"2026-12-25", "holidays"}, {"2026-12-27", "holidays"}}

@@ -17,6 +17,19 @@ var macros = map[string]Fields{
 	"@midnight": {Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 	"@hourly":   {Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 	Never:       {Sec: "0", Min: "0", Hour: "0", Dom: "30", Mon: "2", Dow: "*", Year: "*"},
+
+	// Other schedulers have these too.
+	"@annually":    {Sec: "0", Min: "0", Hour: "0", Dom: "1", Mon: "1", Dow: "*", Year: "*"},
+	"@30minutes":   everyHour("0", "*/30"),
+	"@15minutes":   everyHour("0", "*/15"),
+	"@10minutes":   everyHour("0", "*/10"),
+	"@5minutes":    everyHour("0", "*/5"),
+	"@always":      everyHour("0", "*"),
+	"@everysecond": everyHour("*", "*"),
+}
+
+func everyHour(seconds, minutes string) Fields {
+	return Fields{Sec: seconds, Min: minutes, Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 }
 
 // Never is the expression for a job that has only manual runs. It expands to February 30, which never occurs.
@@ -106,8 +119,6 @@ func unknownMacroHint(name string) string {
 	switch {
 	case isOnlyWrongCase:
 		return fmt.Sprintf("write %q", lower)
-	case lower == "@annually":
-		return `write "@yearly"`
 	case lower == "@"+Never:
 		return fmt.Sprintf("write %q", Never)
 	}

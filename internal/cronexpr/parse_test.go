@@ -51,7 +51,6 @@ func TestParseRejectsInvalidExpressions(t *testing.T) {
 		{"* * * *", "schedule", "* * * *", "5 (min hour dom mon dow)"},
 		{"* * * * * * * *", "schedule", "* * * * * * * *", "5 (min hour dom mon dow)"},
 		{" @DAILY", "schedule", "@DAILY", `write "@daily"`},
-		{"@annually", "schedule", "@annually", `write "@yearly"`},
 		{"@never", "schedule", "@never", `write "never"`},
 		{"Never", "schedule", "Never", "or one of @yearly, @monthly, @weekly, @daily, @midnight, @hourly, never"},
 		{"@reboot", "schedule", "@reboot", "@hourly"},

@@ -76,9 +76,9 @@ func (c prefixCommandSyntax) extractInnerCommand(args []string) []string {
 	return nil
 }
 
-// stripPrefixCommands removes prefixes such as sudo and nice from a command. For example, "sudo nice /bin/tar -c"
+// StripPrefixCommands removes prefixes such as sudo and nice from a command. For example, "sudo nice /bin/tar -c"
 // becomes "tar -c". The program's directory is removed too.
-func stripPrefixCommands(args []string) []string {
+func StripPrefixCommands(args []string) []string {
 	for len(args) > 0 {
 		name := path.Base(args[0])
 		prefix, ok := prefixCommands[name]
@@ -97,7 +97,7 @@ var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser"
 // nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false
 // if there is no script, or if the script needs no check for hidden failures, as with "bash -o pipefail".
 func nestedShellScript(args []string) (script string, shouldCheck bool) {
-	command := stripPrefixCommands(args)
+	command := StripPrefixCommands(args)
 	if len(command) > 0 {
 		program := command[0]
 		if program == "ssh" {

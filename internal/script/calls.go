@@ -73,7 +73,7 @@ func FindCalls(command, program string) (calls [][]string) {
 			if !ok {
 				return true
 			}
-			args := stripPrefixCommands(callArgs(call))
+			args := StripPrefixCommands(callArgs(call))
 			if len(args) > 0 && path.Base(args[0]) == program {
 				calls = append(calls, args[1:])
 			}

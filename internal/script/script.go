@@ -5,6 +5,7 @@ package script
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"mvdan.cc/sh/v3/syntax"
 )
@@ -50,12 +51,16 @@ func FindHiddenFailure(command string) (failure HiddenPipelineFailure, found boo
 	return finder.found, finder.found.Program != ""
 }
 
+var parsers = sync.Pool{New: func() any { return syntax.NewParser(syntax.Variant(syntax.LangBash)) }}
+
 // parseScript returns the statements of a bash script, or nil if the script is too long or has a syntax error.
 func parseScript(text string) []*syntax.Stmt {
 	if len(text) > maxCommandLen {
 		return nil
 	}
-	file, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(text), "")
+	parser := parsers.Get().(*syntax.Parser)
+	defer parsers.Put(parser)
+	file, err := parser.Parse(strings.NewReader(text), "")
 	if err != nil {
 		return nil
 	}
@@ -192,7 +197,7 @@ func mayStopReadingEarly(last *syntax.Stmt) bool {
 	if !ok {
 		return false
 	}
-	args := stripPrefixCommands(callArgs(call))
+	args := StripPrefixCommands(callArgs(call))
 	if len(args) == 0 {
 		return false
 	}
@@ -230,7 +235,7 @@ func firstCriticalProgram(pipelineStage *syntax.Stmt) (name string) {
 				name = firstCriticalProgramInScript(script)
 				return false
 			}
-			args = stripPrefixCommands(args)
+			args = StripPrefixCommands(args)
 			if len(args) > 0 && !slices.Contains(harmlessPrograms, args[0]) {
 				name = args[0]
 			}

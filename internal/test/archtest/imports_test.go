@@ -30,7 +30,8 @@ var allowedImports = map[string][]string{
 	"api":     {"internal/backup", "internal/units"},
 	"cluster": {"internal/fileutil", "internal/entry", "internal/keys", "internal/sleep", "internal/plain"},
 	"config": {"internal/zones", "internal/cronexpr", "internal/match", "internal/script", "internal/suggest",
-		"internal/units", "internal/plain", "internal/saltstate", "internal/saltargs", "internal/sets"},
+		"internal/units", "internal/plain", "internal/saltstate", "internal/saltargs", "internal/sets",
+		"internal/jsonkeys"},
 	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog", "internal/sets",
 		"internal/spill", "internal/jobparams", "internal/plain", "internal/saltstate", "internal/jsonkeys"},
 	"scheduler": {"internal/cronexpr", "internal/sleep", "internal/plain", "internal/sets", "internal/backlog",
@@ -43,7 +44,7 @@ var allowedImports = map[string][]string{
 	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets",
 		"internal/cache", "internal/optional"},
 	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain", "internal/settingsview",
-		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
+		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep", "internal/grep"},
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
@@ -80,7 +81,8 @@ var allowedImports = map[string][]string{
 	"app/backup": {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo",
 		"internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
 	"app/files": {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid",
-		"internal/fileutil", "scheduler", "internal/jsonkeys", "internal/settingsview"},
+		"internal/fileutil", "scheduler", "internal/jsonkeys", "internal/settingsview", "internal/cronexpr",
+		"internal/plain", "internal/script"},
 
 	"app/internal/reach":      {"fsm", "internal/wire"},
 	"app/internal/retention":  {"api", "app/health", "fsm", "internal/units"},

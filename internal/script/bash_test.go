@@ -1,0 +1,85 @@
+package script
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/testenv"
+)
+
+// bashSamples maps harmless commands to a part of their warning, or to "" if they need none.
+var bashSamples = map[string]string{
+	`false &> /dev/null && echo next`:            "&> starts the command in the background",
+	`false &>> /dev/null || echo failed`:         "&>> starts",
+	`echo a >& /dev/null`:                        ">& FILE",
+	`if [[ -d / ]]; then echo yes; fi`:           "[[",
+	`[ a == a ] && echo yes`:                     "==",
+	`(( 1 )) && echo yes`:                        "((",
+	`let a=1; echo $a`:                           "let",
+	`for ((i=0; i<1; i++)); do echo $i; done`:    "((",
+	`cat <<< text`:                               "<<<",
+	`cat <(echo text)`:                           "<(",
+	`echo a |& cat`:                              "|&",
+	`source /dev/null && echo yes`:               "source",
+	`declare a=1; echo $a`:                       "declare",
+	`a=(b c); echo $a`:                           "array",
+	`a=b; a+=c; echo $a`:                         "+=",
+	`function f { echo yes; }; f`:                "function",
+	`echo -e 'a'`:                                "echo -e",
+	`echo /{a,b}`:                                "braces",
+	`for i in {1..3}; do echo $i; done`:          "braces",
+	`a=bcd; echo ${a:1}`:                         "${",
+	`a=bcd; echo "${a/b/x}"`:                     "${",
+	`a=bcd; echo ${a^^}`:                         "${",
+	`echo "$RANDOM"`:                             "$RANDOM is empty",
+	`echo $((RANDOM + RANDOM + RANDOM))`:         "RANDOM is always 0",
+	`echo "backup-$HOSTNAME"`:                    "$HOSTNAME",
+	`echo $[1+2]`:                                "$[",
+	`echo "$(< /etc/passwd)"`:                    "$(< FILE)",
+	`trap 'echo failed' ERR; false`:              "ERR",
+	`echo "$(false &> /dev/null && echo next)"`:  "&>",
+	`false > /dev/null 2>&1 && echo next`:        "",
+	`true & > /dev/null`:                         "",
+	`bash -c 'false &> /dev/null && [[ -d / ]]'`: "",
+	`echo "a &> b {c,d}" '$RANDOM' \{e,f}`:       "",
+	`echo a >&2; echo b 2>&-`:                    "",
+	`echo source -e == {} {{.Name}} let`:         "",
+	`UID=5 true; echo "${SECONDS:+}${a:-b}"`:     "",
+	`a=b.c; echo ${a%.c} ${#a} $((1 + 2))`:       "",
+	`f() { local a=1; export b=2; }; f`:          "",
+	`((echo a); (echo b))`:                       "",
+	"cat <<'END'\n[[ {a,b} &> $RANDOM\nEND":      "",
+	"#!/bin/bash\necho portable # &> [[":         "",
+	"echo \"`echo a`\" $(echo b; echo c) $(: )":  "",
+}
+
+func TestFindBashSyntax(t *testing.T) {
+	for command, want := range bashSamples {
+		trap, found := FindBashSyntax(command, nil)
+		if found != (want != "") || !strings.Contains(trap.Problem, want) || found == (trap.Fix == "") {
+			t.Errorf("%s: got %+v, want %q", command, trap, want)
+		}
+	}
+	if trap, found := FindBashSyntax("echo $HOSTNAME", map[string]string{"HOSTNAME": "db"}); found {
+		t.Errorf("a variable that the job sets: got %+v, want no warning", trap)
+	}
+}
+
+func TestBashSamplesDifferInRealShells(t *testing.T) {
+	dash, bash := testenv.RequireProgram(t, "dash"), testenv.RequireProgram(t, "bash")
+	run := func(shell, command string) string {
+		cmd := exec.CommandContext(t.Context(), shell, "-c", command)
+		cmd.Env = []string{"PATH=/usr/bin:/bin"}
+		out, err := cmd.Output()
+		if err != nil {
+			return string(out) + err.Error()
+		}
+		return string(out)
+	}
+	for command, warning := range bashSamples {
+		if inDash, inBash := run(dash, command), run(bash, command); (inDash != inBash) != (warning != "") {
+			t.Errorf("%s: dash gives %q and Bash %q, but the warning is %q", command, inDash, inBash, warning)
+		}
+	}
+}
