@@ -14,7 +14,9 @@ import (
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 func (c *cli) importCommand() *cobra.Command {
@@ -38,6 +40,20 @@ func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination strin
 		"fetch the "+kind+" of the minions that this compound expression matches")
 	flags.StringVar(&f.saltConfig, "salt-config", "",
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
+}
+
+// readImportFile reads a file of up to maxImportBytes.
+func readImportFile(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	text, err := bounded.ReadAll(file, maxImportBytes)
+	if errors.Is(err, bounded.ErrTooLarge) {
+		return nil, fmt.Errorf("%s has more than %s: import it in parts", path, units.FormatSize(maxImportBytes))
+	}
+	return text, err
 }
 
 // existingJobNames returns the names of the jobs that are already in the output directory. Imported jobs must not reuse

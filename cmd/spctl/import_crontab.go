@@ -166,7 +166,7 @@ func readCrontabs(ctx context.Context, machine, path string) ([]crontab.Source, 
 		src := crontab.Source{Name: file, Path: abs, Machine: machine, InCronDir: isDir || crontab.InCronDir(abs)}
 		src.IsDir = statErr == nil && info.IsDir() // if Stat failed, ReadFile reports the problem
 		if !src.IsDir {
-			if src.Text, err = os.ReadFile(file); err != nil {
+			if src.Text, err = readImportFile(file); err != nil {
 				return nil, fmt.Errorf("read crontab: %w", err)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -129,7 +128,7 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 		file = "/dev/stdin"
 		src.Name = "standard input"
 	}
-	if src.Text, err = os.ReadFile(file); err != nil {
+	if src.Text, err = readImportFile(file); err != nil {
 		return src, notFoundErrorf("read schedules: %w", err)
 	}
 	absPath, err := filepath.Abs(file)

@@ -60,6 +60,13 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 			"the job succeeds even if %s fails: only the exit code of the pipe's last command counts; "+
 				"run the pipe with %s", failure.Program, failure.SuggestedCommand())
 	}
+	env := make(map[string]string)
+	for _, v := range e.env {
+		env[v.Name] = v.Value
+	}
+	if trap, found := script.FindBashSyntax(e.command, env); found {
+		r.addNote(e.line, "%s, as under cron; %s", trap.Problem, trap.Fix)
+	}
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // Job is a converted job, ready to be written to a configuration file. Most fields hold the job setting of the same
@@ -20,19 +21,21 @@ type Job struct {
 	Comment     []string // comment lines to write above the job
 	Origins     []string // positions of the source lines, such as "/etc/crontab:3"
 	Schedule    string
-	DayMatch    string
-	Timezone    string
-	Machines    []string // the job's targets
-	Command     string
-	User        string
-	Cwd         string
-	Env         []Variable
-	Every       string
-	Splay       string
-	Except      string
-	Overlap     string
-	Timeout     string // empty means no limit
-	Function    string // a Salt function call to run instead of Command
+	// MoreSchedules makes the schedule a list.
+	MoreSchedules []string
+	DayMatch      string
+	Timezone      string
+	Machines      []string // the job's targets
+	Command       string
+	User          string
+	Cwd           string
+	Env           []Variable
+	Every         string
+	Splay         string
+	Except        string
+	Overlap       string
+	Timeout       string // empty means no limit
+	Function      string // a Salt function call to run instead of Command
 	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
 	TargetType string
 
@@ -43,11 +46,14 @@ type Job struct {
 // name that is in reservedNames.
 func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, notes []Note) {
 	jobIndexByKey := map[string]int{}
+	isOnMachine := map[[2]string]bool{} // by key and machine
 	for i := range entries {
 		e := &entries[i]
 		// Entries are identical if they agree in these values.
 		key := fmt.Sprintf("%q", []any{e.schedule.expr, e.schedule.dayMatch, e.zone, e.user, e.command, e.env})
 		jobIndex, found := jobIndexByKey[key]
+		isRepeat := isOnMachine[[2]string{key, e.source.Machine}]
+		isOnMachine[[2]string{key, e.source.Machine}] = true
 		if !found {
 			jobIndexByKey[key] = len(jobs)
 			jobs = append(jobs, e.toJob())
@@ -55,7 +61,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 		}
 
 		job := &jobs[jobIndex]
-		if slices.Contains(job.Machines, e.source.Machine) {
+		if isRepeat {
 			notes = append(notes, Note{
 				Source: e.source.Name,
 				Line:   e.line,
@@ -67,27 +73,57 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 		job.Origins = append(job.Origins, e.position())
 	}
 
-	names := usedJobNames{}
-	for _, name := range reservedNames {
-		names[name] = true
-	}
-	for i := range jobs {
-		job := &jobs[i]
+	names := NewUsedNames(reservedNames)
+	var named []Job
+	for _, job := range jobs {
 		slices.Sort(job.Machines)
 		isGlob := strings.ContainsAny(job.Machines[0], "*?[")
 		if len(job.Machines) > 1 || isGlob {
 			// As under cron, a machine that is still running the job must not hold up the others.
 			job.Overlap = saltpeter.OverlapMachine
 		}
-		job.Name = names.reserveNameFor(job.originalCommand)
+		for _, part := range job.SplitByMachines() {
+			if job.Name != "" {
+				part.Name = names.Reserve(job.Name)
+			} else {
+				part.Name = names.reserveNameFor(job.originalCommand)
+			}
+			named = append(named, part)
+		}
 	}
-	return jobs, notes
+	return named, notes
+}
+
+// maxMachineListBytes keeps a job within its size limit, which counts the list of machines twice.
+const maxMachineListBytes = 80 << 10
+
+// SplitByMachines returns as many copies of the job as its list of machines needs, each with a part of the list.
+func (j *Job) SplitByMachines() (parts []Job) {
+	size := maxMachineListBytes
+	for _, machine := range j.Machines {
+		if size >= maxMachineListBytes {
+			parts = append(parts, *j)
+			parts[len(parts)-1].Machines = nil
+			size = 0
+		}
+		last := &parts[len(parts)-1]
+		last.Machines = append(last.Machines, machine)
+		size += len(machine) + len(`"",`)
+	}
+	for i := range parts {
+		if len(parts) > 1 {
+			note := fmt.Sprintf("part %d of %d, because one job can't list so many machines", i+1, len(parts))
+			parts[i].Comment = append(slices.Clip(j.Comment), note)
+		}
+	}
+	return parts
 }
 
 func (e *cronEntry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e.line) }
 
 func (e *cronEntry) toJob() Job {
 	j := Job{
+		Name:            e.identifier,
 		File:            outputFileName(e.source),
 		Comment:         e.comment,
 		Origins:         []string{e.position()},
@@ -99,7 +135,7 @@ func (e *cronEntry) toJob() Job {
 		User:            e.user,
 		originalCommand: e.originalCommand,
 	}
-	if isUsableAsDescription(e.comment) {
+	if isUsableAsDescription(e.comment, e.originalCommand) {
 		j.Description = plain.MultiLine(strings.Join(e.comment, "\n"))
 		j.Comment = nil
 	}
@@ -122,16 +158,19 @@ func (e *cronEntry) toJob() Job {
 const maxDescriptionLines = 3
 
 // isUsableAsDescription reports whether the comment above a crontab line is suitable as the job's description.
-func isUsableAsDescription(comment []string) bool {
+func isUsableAsDescription(comment []string, command string) bool {
 	if len(comment) > maxDescriptionLines {
 		return false
 	}
-	// An assignment may be a commented-out password, and every user can see descriptions.
-	return !slices.ContainsFunc(comment, assignmentPattern.MatchString)
+	// A command or an assignment may have a password, and descriptions go into notifications.
+	return !slices.ContainsFunc(comment, func(line string) bool {
+		hasCommand := strings.Contains(command, " ") && strings.Contains(line, command)
+		return hasCommand || commandPattern.MatchString(line) || script.MayContainSecret(line)
+	})
 }
 
-// assignmentPattern matches text such as "NAME=" or "--option=". It doesn't match a parameter in a URL.
-var assignmentPattern = regexp.MustCompile(`(^|\s)[\w"'-]+\s*=`)
+// commandPattern matches "NAME=", an option, or a path at the start of a line. It doesn't match a parameter in a URL.
+var commandPattern = regexp.MustCompile(`(^|\s)([\w"'-]+\s*=|--?[A-Za-z])|^\.?/`)
 
 // outputFileName returns the name of the file for a crontab's jobs. It is the base name of the crontab's path, without
 // extensions.

@@ -8,10 +8,13 @@ import (
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
+
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // Crontab lines have no names, so each job is named after its command. For example, the job for
-// "cd /srv && nice ./backup.sh daily" is named "backup", or "backup-daily" if that name is already in use.
+// "cd /srv && nice ./backup.sh daily" is named "backup", or "backup-daily" if that name is already in use. Names appear
+// in notifications and metrics, so they use no argument that could be a credential.
 
 // setupCommands are shell commands that only prepare for a later command on the same line, so a job is never named
 // after them.
@@ -19,16 +22,15 @@ var setupCommands = []string{
 	"cd", "test", "[", "true", ":", "exec", "eval", "export", "source", ".", "set", "sleep",
 }
 
-// commandRunners are programs that run another command or script, as sudo and python do. They are left out of job
+// commandRunners are programs that run a script or another command, as python does. They are left out of job
 // names.
 var commandRunners = []string{
-	"sh", "bash", "dash", "ksh", "zsh", "env", "nice", "ionice", "timeout", "flock", "sudo", "su", "runuser",
-	"setsid", "nohup", "chronic", "time", "python", "python2", "python3", "perl", "php", "ruby", "node", "java",
-	"make", "bundle", "rake", "systemctl", "service", "docker", "podman", "salt-call",
+	"sh", "bash", "dash", "ksh", "zsh", "su", "python", "python2", "python3", "perl", "php", "ruby", "node", "java",
+	"make", "bundle", "rake", "systemctl", "service", "docker", "podman", "exec", "salt-call",
 }
 
 // genericPrograms are programs whose name alone says too little about a job, so the job's name also includes their
-// first argument.
+// first path.
 var genericPrograms = []string{
 	"find", "rm", "cp", "mv", "tar", "rsync", "curl", "wget", "mail", "date", "echo", "printf", "run-parts",
 }
@@ -36,95 +38,117 @@ var genericPrograms = []string{
 // maxNameLength keeps generated job names short enough to type.
 const maxNameLength = 48
 
-// usedJobNames is the set of job names that are already in use.
-type usedJobNames map[string]bool
+// UsedNames holds the job names that are in use. The value is the highest number that was tried as a name's suffix.
+type UsedNames map[string]int
+
+// NewUsedNames returns a set with the given names.
+func NewUsedNames(names []string) UsedNames {
+	used := UsedNames{}
+	for _, name := range names {
+		used[name] = 1
+	}
+	return used
+}
+
+// Reserve adds a name to the set and returns it. The name is base, with a numeric suffix if necessary.
+func (n UsedNames) Reserve(base string) string {
+	name := base
+	for n[name] > 0 {
+		n[base]++
+		name = fmt.Sprintf("%s-%d", base, n[base])
+	}
+	n[name] = 1
+	return name
+}
 
 // reserveNameFor derives an unused job name from a shell command, adds the name to the set and returns it.
-func (n usedJobNames) reserveNameFor(command string) string {
+func (n UsedNames) reserveNameFor(command string) string {
 	words := jobNameWordsFromCommand(command)
 	if len(words) == 0 {
-		return ReserveUniqueName(n, "job")
+		return n.Reserve("job")
 	}
 
 	// Use only as many words as it takes to get an unused name.
 	name := words[0]
 	for _, word := range words[1:] {
-		isUsed := n[name]
+		isUsed := n[name] > 0
 		longerName := name + "-" + word
 		if !isUsed || len(longerName) > maxNameLength {
 			break
 		}
 		name = longerName
 	}
-	return ReserveUniqueName(n, name)
-}
-
-// ReserveUniqueName picks a name that is not in usedNames, adds it to that set and returns it. The name is baseName,
-// with a numeric suffix if necessary.
-func ReserveUniqueName(usedNames map[string]bool, baseName string) string {
-	name := baseName
-	for i := 2; usedNames[name]; i++ {
-		name = fmt.Sprintf("%s-%d", baseName, i)
-	}
-	usedNames[name] = true
-	return name
+	return n.Reserve(name)
 }
 
 // jobNameWordsFromCommand returns the words of a shell command that are suitable for a job name, most descriptive
 // first.
 func jobNameWordsFromCommand(command string) (words []string) {
-	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
+	file, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	if err != nil {
 		return nil
 	}
 
-	// Use the first program call that has suitable words. Ignore the calls inside $(...).
-	syntax.Walk(script, func(node syntax.Node) bool {
+	// Use the first program call that has suitable words, or else the first program. Ignore the calls inside $(...).
+	var programs []string
+	syntax.Walk(file, func(node syntax.Node) bool {
 		if _, isSubstitution := node.(*syntax.CmdSubst); isSubstitution {
 			return false
 		}
 		if call, ok := node.(*syntax.CallExpr); ok && len(words) == 0 {
-			words = jobNameWordsFromCall(call)
+			var args []string
+			for _, w := range call.Args {
+				args = append(args, literalText(w))
+			}
+			args = script.StripPrefixCommands(args)
+			if len(args) > 0 && !slices.Contains(setupCommands, args[0]) {
+				programs = append(programs, args[0])
+				words = jobNameWordsFromCall(args)
+			}
+			if len(args) == 3 && shellCall.MatchString(args[0]+" "+args[1]) {
+				text := call.Args[len(call.Args)-1]
+				inner := jobNameWordsFromCommand(strings.Trim(command[text.Pos().Offset():text.End().Offset()], `'"`))
+				words = inner[:min(len(inner), 1)]
+			}
 		}
 		return len(words) == 0
 	})
+	if len(words) == 0 && len(programs) > 0 && slugify(programs[0]) != "" {
+		return []string{slugify(programs[0])}
+	}
 	return words
 }
 
-// jobNameWordsFromCall returns the words of one program call that are suitable for a job name. It returns nil for setup
-// commands such as cd.
-func jobNameWordsFromCall(call *syntax.CallExpr) (words []string) {
-	var args []string
-	for _, w := range call.Args {
-		args = append(args, literalText(w))
-	}
-	if len(args) == 0 {
-		return nil
-	}
+var (
+	scriptExtension = regexp.MustCompile(`\.(sh|py|php|pl|rb|js|jar)$`)
+	localPath       = regexp.MustCompile(`^[.~]*/[^=*@:]*$`)
+	plainWord       = regexp.MustCompile(`^[a-z][a-z_.-]*$`)
+	subjectWord     = regexp.MustCompile(`^\w[\w.-]*$`)
+	shellCall       = regexp.MustCompile(`(^|/)(ba|da)?sh -[elux]*c$`)
+)
+
+// jobNameWordsFromCall returns the words of one program call that are suitable for a job name: the program, its paths,
+// and plain words before the first option.
+func jobNameWordsFromCall(args []string) (words []string) {
 	program := args[0]
-	if program != "" && slices.Contains(setupCommands, path.Base(program)) {
-		return nil
-	}
-
-	for _, arg := range args {
-		if arg == "" || arg[0] == '-' || strings.ContainsAny(arg, "=*") {
-			continue // options, assignments and globs make poor names
-		}
-		base, _, _ := strings.Cut(path.Base(arg), "@")
-		for _, extension := range []string{".sh", ".py", ".php", ".pl"} {
-			base = strings.TrimSuffix(base, extension)
-		}
-		if slices.Contains(commandRunners, base) {
-			continue
-		}
-		if slug := slugify(base); slug != "" {
-			words = append(words, slug)
+	isGeneric := slices.Contains(genericPrograms, program)
+	isRunner := slices.Contains(commandRunners, path.Base(program))
+	hasOption := false
+	for i, arg := range args {
+		mayBeValue := i > 0 && strings.HasPrefix(args[i-1], "-") && program != "run-parts"
+		hasOption = hasOption || strings.HasPrefix(arg, "-")
+		isScript := len(words) == 0 && scriptExtension.MatchString(arg) && !strings.ContainsAny(arg, "=:")
+		isPath := localPath.MatchString(arg) && !mayBeValue
+		isSubject := isRunner && i == 1 && subjectWord.MatchString(arg) // such as a service
+		isPlain := (plainWord.MatchString(arg) || isSubject) && !hasOption && !isGeneric
+		word := slugify(scriptExtension.ReplaceAllString(path.Base(arg), ""))
+		if (i == 0 || isScript || isPath || isPlain) && word != "" && !slices.Contains(commandRunners, word) {
+			words = append(words, word)
 		}
 	}
 
-	if len(words) > 1 && slices.Contains(genericPrograms, words[0]) {
-		programWithArgument := words[0] + "-" + words[1]
-		words = append([]string{programWithArgument}, words[2:]...)
+	if len(words) > 1 && isGeneric {
+		return append([]string{words[0] + "-" + words[1]}, words[2:]...)
 	}
 	return words
 }

@@ -26,10 +26,11 @@ type crontabParser struct {
 
 	isUserColumnGuessed bool // true if hasUserColumn comes from the lines' text, not from the options or the path
 
-	// zone, env and comment come from the lines read so far, and apply to the next job.
-	zone    string
-	env     []Variable
-	comment []string
+	// These fields come from the lines read so far, and apply to the next job.
+	zone       string
+	env        []Variable
+	comment    []string
+	identifier string
 
 	entries        []cronEntry
 	notes          []Note
@@ -41,6 +42,7 @@ type cronEntry struct {
 	source          *Source
 	line            int
 	comment         []string // the comment lines directly above the entry
+	identifier      string   // the entry's name in Salt's cron state, or empty
 	schedule        schedule
 	zone            string
 	user            string
@@ -89,7 +91,7 @@ func (r *crontabParser) parseLines() {
 		lineNumber := i + 1
 		body := strings.TrimLeft(strings.TrimRight(line, "\r \t"), " \t")
 		if body == "" {
-			r.comment = nil
+			r.forgetComments()
 			continue
 		}
 		if body[0] == '#' {
@@ -98,7 +100,7 @@ func (r *crontabParser) parseLines() {
 		}
 		if name, value, ok := parseAssignment(body); ok {
 			r.setVariable(lineNumber, name, value)
-			r.comment = nil
+			r.forgetComments()
 			continue
 		}
 
@@ -111,22 +113,36 @@ func (r *crontabParser) parseLines() {
 			r.addNote(lineNumber, "has no final newline, so cron ignored it; it was imported anyway")
 		}
 		r.readEntry(lineNumber, body)
-		r.comment = nil
+		r.forgetComments()
 	}
 }
 
-// readComment saves a comment line for the job below it. It skips commented-out jobs, and column headers such as
-// "m h dom mon dow".
+// readComment saves a comment line for the job below it. It skips column headers such as "m h dom mon dow", and the
+// markers of Salt's cron states. A commented-out job takes the comments above it with it.
 func (r *crontabParser) readComment(body string) {
-	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
-	lower := strings.ToLower(text)
-	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
-	_, _, err := r.cutSchedule(text)
-	isDisabledJob := err == nil
-	if isDisabledJob || text == "" || isColumnHeader {
+	text := strings.TrimSpace(strings.TrimLeft(strings.TrimPrefix(body, "#DISABLED#"), "#"))
+	if _, _, err := r.cutSchedule(text); err == nil || strings.HasPrefix(text, "@reboot") {
+		r.forgetComments()
 		return
 	}
-	r.comment = append(r.comment, text)
+
+	text, identifier, _ := strings.Cut(text, "SALT_CRON_IDENTIFIER:")
+	// By default, the identifier is the whole command. Names that begin with saltpeter_ are for settings.
+	if plainIdentifier.MatchString(identifier) && !strings.HasPrefix(identifier, "saltpeter_") {
+		r.identifier = identifier
+	}
+	lower := strings.ToLower(text)
+	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
+	if text != "" && !isColumnHeader && !strings.HasPrefix(text, "Lines below here are managed by Salt") {
+		r.comment = append(r.comment, strings.TrimSpace(text))
+	}
+}
+
+var plainIdentifier = regexp.MustCompile(`^[A-Za-z][\w.-]{0,47}$`)
+
+func (r *crontabParser) forgetComments() {
+	r.comment = nil
+	r.identifier = ""
 }
 
 // readEntry parses a line that begins with a schedule. It adds an entry, or a note that explains why the line was
@@ -144,13 +160,14 @@ func (r *crontabParser) readEntry(line int, body string) {
 	}
 
 	e := cronEntry{
-		source:   r.src,
-		line:     line,
-		comment:  r.comment,
-		schedule: sched,
-		zone:     r.zone,
-		user:     r.defaultUser(),
-		env:      slices.Clone(r.env),
+		source:     r.src,
+		line:       line,
+		comment:    r.comment,
+		identifier: r.identifier,
+		schedule:   sched,
+		zone:       r.zone,
+		user:       r.defaultUser(),
+		env:        slices.Clone(r.env),
 	}
 	if r.hasUserColumn {
 		if !r.checkUserColumn(line, rest) {

@@ -54,9 +54,16 @@ func (j *Job) yamlNode() *yaml.Node {
 	}
 
 	addIfSet("description", j.Description)
-	scheduleNode := stringNode(j.Schedule)
-	scheduleNode.Style = yaml.SingleQuotedStyle
-	add("schedule", scheduleNode)
+	schedule := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, expr := range append([]string{j.Schedule}, j.MoreSchedules...) {
+		node := stringNode(expr)
+		node.Style = yaml.SingleQuotedStyle
+		schedule.Content = append(schedule.Content, node)
+	}
+	if len(j.MoreSchedules) == 0 {
+		schedule = schedule.Content[0]
+	}
+	add("schedule", schedule)
 	addIfSet("every", j.Every)
 	addIfSet("except", j.Except)
 	addIfSet("day_match", j.DayMatch)

@@ -33,7 +33,7 @@ var unsupportedKeyNotes = map[string]string{
 }
 
 // convertEntry converts a Salt schedule entry to a job, and records how the job behaves differently. The entry becomes
-// several jobs if one schedule can't express all its times. After an error, c is unchanged.
+// several jobs if one list of schedules can't express all its times. After an error, c is unchanged.
 func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkEnabled(); err != nil {
 		return err
@@ -61,20 +61,40 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err != nil {
 		return err
 	}
-	c.addJobs(e, job, plan, schedules)
+	lists := groupSchedules(schedules)
+	jobCount := c.addJobs(e, job, plan, lists)
 
 	e.warnIfNotLinux(cmp.Or(job.Command, job.Function))
 	e.warnAboutSecrets()
 	e.warnAboutChangedArguments(job)
 	e.warnAboutUnsupportedKeys()
-	e.warnAboutConcurrentRuns(len(schedules))
+	e.warnAboutConcurrentRuns(len(lists))
 	c.converted = append(c.converted, e)
-	c.counts.add(e, job, plan, len(schedules))
+	c.counts.add(e, job, plan, jobCount)
 	return nil
 }
 
-// addJobs adds one copy of the given job for each schedule. The caller must already have set what the job runs.
-func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, schedules []jobSchedule) {
+// maxSchedulesInList is the most entries that a job's schedule can have.
+const maxSchedulesInList = 20
+
+// groupSchedules puts the schedules into as few lists as possible. Those in a list differ only in their expressions.
+func groupSchedules(schedules []jobSchedule) (lists [][]jobSchedule) {
+	lastList := map[jobSchedule]int{} // by the options, without an expression
+	for _, s := range schedules {
+		options := s
+		options.expr = ""
+		if i, ok := lastList[options]; !ok || len(lists[i]) == maxSchedulesInList {
+			lastList[options] = len(lists)
+			lists = append(lists, nil)
+		}
+		lists[lastList[options]] = append(lists[lastList[options]], s)
+	}
+	return lists
+}
+
+// addJobs adds a copy of the given job for each list of schedules, and returns how many jobs it has added. The caller
+// must already have set what the job runs.
+func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, lists [][]jobSchedule) (count int) {
 	job.File = "salt-schedule"
 	job.Origins = []string{e.src.Name + ": " + e.name}
 	job.Description = e.findDescription()
@@ -85,14 +105,22 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 		job.Splay = units.FormatSeconds(plan.splay)
 	}
 
-	for _, s := range schedules {
-		job.Name = c.reserveJobName(e.name)
-		job.Schedule = s.expr
-		job.DayMatch = s.dayMatch
-		job.Every = s.every
-		job.Except = s.except
-		c.jobs = append(c.jobs, job)
+	for _, list := range lists {
+		job.Schedule = list[0].expr
+		job.DayMatch = list[0].dayMatch
+		job.Every = list[0].every
+		job.Except = list[0].except
+		job.MoreSchedules = nil
+		for _, s := range list[1:] {
+			job.MoreSchedules = append(job.MoreSchedules, s.expr)
+		}
+		for _, part := range job.SplitByMachines() {
+			part.Name = c.reserveJobName(e.name)
+			c.jobs = append(c.jobs, part)
+			count++
+		}
 	}
+	return count
 }
 
 // findDescription returns the entry's description, or "" if it has none. Salt ignores the "description" key, but
@@ -189,5 +217,5 @@ func (c *converter) reserveJobName(saltName string) string {
 	if saltpeter.CheckJobName(base) != nil {
 		base = "salt-job"
 	}
-	return crontab.ReserveUniqueName(c.usedNames, base)
+	return c.usedNames.Reserve(base)
 }

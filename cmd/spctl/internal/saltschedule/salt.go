@@ -91,7 +91,7 @@ func (e *scheduleEntry) addDifference(format string, args ...any) {
 // converter accumulates the jobs and notes of one call of Convert.
 type converter struct {
 	Options
-	usedNames map[string]bool
+	usedNames crontab.UsedNames
 	jobs      []crontab.Job
 	notes     []crontab.Note
 	converted []*scheduleEntry
@@ -101,10 +101,7 @@ type converter struct {
 // Convert converts Salt schedules to jobs. Identical entries on several minions become one job. It returns an error if
 // a source is not valid YAML or JSON.
 func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, error) {
-	c := &converter{Options: opts, usedNames: make(map[string]bool)}
-	for _, name := range opts.ReservedNames {
-		c.usedNames[name] = true
-	}
+	c := &converter{Options: opts, usedNames: crontab.NewUsedNames(opts.ReservedNames)}
 
 	var entries []*scheduleEntry
 	var overrides []entryOverride // Salt settings that disable, remove or change entries
@@ -144,6 +141,9 @@ func mergeEntries(entries []*scheduleEntry) (merged []*scheduleEntry) {
 			existing.differences = sortedUnique(slices.Concat(existing.differences, e.differences))
 			continue
 		}
+		// The entries of one schedule share their initial slices.
+		e.targets.minions = slices.Clip(e.targets.minions)
+		e.targets.expressions = slices.Clip(e.targets.expressions)
 		index[key] = e
 		merged = append(merged, e)
 	}

@@ -50,9 +50,8 @@ func parseTargets(text string) targetSet {
 }
 
 func (t *targetSet) add(other targetSet) {
-	// Clip, because the entries of one schedule share their initial slices.
-	t.minions = append(slices.Clip(t.minions), other.minions...)
-	t.expressions = append(slices.Clip(t.expressions), other.expressions...)
+	t.minions = append(t.minions, other.minions...)
+	t.expressions = append(t.expressions, other.expressions...)
 	t.defaulted = t.defaulted || other.defaulted
 }
 

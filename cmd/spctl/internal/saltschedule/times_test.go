@@ -49,7 +49,7 @@ func TestNamedDifferences(t *testing.T) {
 		{"hours: 1, after: '2099-12-31 23:59'", "", "starts after 2099-12-31"},
 		{"once: '2100-01-01T00:00:00'", "", "starts after 2099-12-31"},
 		{"cron: '0 3 1,31 * *'", "'0 3 1,31 * *'", "can skip March 1"},
-		{"when: ['8:15', '17:30']", "j-2:\n  schedule: '30 17 * * *'", "need 2 jobs"},
+		{"when: ['8:15', '17:30']", "j:\n  schedule:\n    - '15 8 * * *'\n    - '30 17 * * *'", ""},
 		{"once: '2027-01-01T00:00:00', splay: 60", "2027'\n  targets", `Salt ignores "splay"`},
 	} {
 		jobs, notes := convertKeys(t, tc.keys)

@@ -1,0 +1,84 @@
+package crontab
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter/config"
+)
+
+func convertPersonal(text string) ([]Job, []Note) {
+	return Convert([]Source{{Name: "c", Machine: "m", Text: []byte(text)}}, Options{Personal: true})
+}
+
+// Each command is there twice, because a name that is in use takes further words.
+func TestNamesHaveNoCredentials(t *testing.T) {
+	for command, want := range map[string]string{
+		"curl -fu admin:secret http://host/tick":    "curl curl-2",
+		"curl https://host/ping/secret":             "curl curl-2",
+		"wget https://admin:secret@host":            "wget wget-2",
+		"echo secret | kinit":                       "echo echo-2",
+		"redis-cli -a secret save":                  "redis-cli redis-cli-2",
+		"upload S3cret":                             "upload upload-2",
+		"dump --key /secret shop":                   "dump dump-2",
+		"sudo -u secret nice -n 5 /opt/dump.sh all": "dump dump-all",
+		"flock -n /run/secret python3 -u report.py": "report report-2",
+		"find /srv/cache -name secret":              "find-cache find-cache-2",
+		"run-parts --report /etc/cron.daily":        "run-parts-cron-daily run-parts-cron-daily-2",
+		"bash -c 'dump secret'":                     "dump dump-2",
+		"/sbin/service apache2 stop":                "apache2 apache2-stop",
+	} {
+		jobs, _ := convertPersonal("@daily " + command + "\n@weekly " + command + "\n")
+		if got := jobs[0].Name + " " + jobs[1].Name; got != want {
+			t.Errorf("%s: names = %s, want %s", command, got, want)
+		}
+	}
+}
+
+func TestCommentsOfManagedCrontab(t *testing.T) {
+	jobs, notes := convertPersonal(`# Lines below here are managed by Salt, do not edit
+# SALT_CRON_IDENTIFIER:upload --token secret
+0 1 * * * upload --token secret
+# Dumps the shop SALT_CRON_IDENTIFIER:dump
+#DISABLED#0 2 * * * mysqldump shop
+# Renews them SALT_CRON_IDENTIFIER:certificates
+0 3 * * * renew
+#Ansible: old
+#@daily old secret
+0 4 * * * tick &> /dev/null
+# login secret
+0 5 * * * login secret
+# /opt/old secret
+0 6 * * * new
+`)
+	var got []string
+	for _, j := range jobs {
+		got = append(got, j.Name+":"+j.Description)
+	}
+	if want := []string{"upload:", "certificates:Renews them", "tick:", "login:", "new:"}; !slices.Equal(got, want) {
+		t.Errorf("names and descriptions = %q, want %q", got, want)
+	}
+	if len(notes) != 1 || notes[0].Line != 10 || !strings.Contains(notes[0].Text, "> FILE 2>&1") {
+		t.Errorf("notes = %v, want one about &>", notes)
+	}
+}
+
+func TestJobOfTenThousandMachinesIsSplit(t *testing.T) {
+	var sources []Source
+	for i := range 10_000 {
+		machine := fmt.Sprintf("web-%05d.example.org", i)
+		sources = append(sources, Source{Name: "c", Machine: machine, Text: []byte("@daily backup\n")})
+	}
+	jobs, _ := Convert(sources, Options{Personal: true})
+	text, err := EncodeYAML(jobs)
+	result := config.Parse([]config.File{{Name: "c.yaml", Data: text}})
+	var machines []string
+	for _, j := range result.Jobs {
+		machines = append(machines, j.Targets...)
+	}
+	if err != nil || !result.OK() || len(machines) != len(sources) || len(slices.Compact(machines)) != len(sources) {
+		t.Errorf("the jobs have %d machines, %v, %.300s; want each machine once", len(machines), err, result)
+	}
+}
