@@ -117,6 +117,8 @@ type (
 		// From is the configuration revision that the files are based on. Only a dry run may omit it.
 		From   *uint64 `json:"from,omitempty"`
 		DryRun bool    `json:"dry_run,omitempty"`
+		// ShowCommands adds the changed commands to the answer's details.
+		ShowCommands bool `json:"show_commands,omitempty"`
 	}
 
 	// BackBody is the request to stop using a configuration that a user uploaded (pushed), and to go back to the files

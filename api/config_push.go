@@ -9,6 +9,8 @@ type ConfigPush struct {
 	DryRun bool
 	// Restricted marks the dry run of a user who is no admin. The result must depend only on what a viewer may read.
 	Restricted bool
+	// ShowCommands adds the changed commands to [ConfigPushed.Details].
+	ShowCommands bool
 }
 
 // ConfigFile is the name and content of one file of a configuration directory.
@@ -33,9 +35,27 @@ type ConfigPushed struct {
 	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
 	// "saltpeter_config".
 	Keys map[string][]string `json:"keys,omitempty"`
+	// Details says more about the entries of Keys.
+	Details map[string]ChangeDetails `json:"details,omitempty"`
 	// DroppedFiles names the files of the active configuration that are missing or empty in the push. It is omitted if
 	// those files are unknown, because older nodes recorded the revision.
 	DroppedFiles []string `json:"dropped_files,omitzero"`
 	// PartlyCompared names the settings and channels that may differ in parts that the caller may not read.
 	PartlyCompared []string `json:"partly_compared,omitempty"`
+}
+
+// ChangeDetails says how a push changes one job, or the settings.
+type ChangeDetails struct {
+	// Values omits the keys that can hold a secret, such as env and URLs.
+	Values []ChangedValue `json:"values,omitempty"`
+	// NextStarts is present if the job's schedule changes, and empty if the job is then never due.
+	NextStarts []Time `json:"next_starts,omitzero"`
+}
+
+// ChangedValue has the old and the new value of a key, as JSON for people to read. A value is empty if the key isn't
+// set, and shortened if it is very long.
+type ChangedValue struct {
+	Key string `json:"key"`
+	Old string `json:"old"`
+	New string `json:"new"`
 }

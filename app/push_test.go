@@ -151,3 +151,56 @@ func TestPushRejectsTypoThatRemovesJob(t *testing.T) {
 		}
 	})
 }
+
+func TestPreviewShowsValuesButNoSecrets(t *testing.T) {
+	const text = `
+saltpeter_config: {launcher: local, auth: none, history_age: 1Xd, elasticsearch: 'secretX:9200', unknown: secretX}
+saltpeter_notify: {chat: {webhook: 'http://127.0.0.1:1/secretX'}}
+j:
+  schedule: '0 X 1 1 *'
+  targets: m1
+  command: run secretX &> log
+  env: {A: secretX}
+  secrets: {B: {pillar: secretX}}
+  description: see http://wiki/secretX
+  heartbeat_url: http://127.0.0.1:1/secretX
+  batch_size: X
+  reboot: {command: run secretX}
+  unknown: secretX
+  notify: [chat]
+`
+	files := func(digit string) []api.ConfigFile {
+		return []api.ConfigFile{{Name: "jobs.yaml", Text: strings.ReplaceAll(text, "X", digit)}}
+	}
+	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(10 * time.Second)
+		push := func(p api.ConfigPush) map[string]api.ChangeDetails {
+			got, err := tc.leader().apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: "ann"}, p)
+			if err != nil || !got.Valid {
+				tc.t.Fatalf("push = %+v, %v", got, err)
+			}
+			isQuoted := func(p saltpeter.Problem) bool { return strings.Contains(p.Source, "&>") }
+			if slices.ContainsFunc(got.Problems, isQuoted) != p.ShowCommands {
+				tc.t.Errorf("problems = %+v, want the command only with ShowCommands", got.Problems)
+			}
+			return got.Details
+		}
+		push(api.ConfigPush{Files: files("1"), From: 1})
+
+		for _, isRestricted := range []bool{false, true} {
+			details := push(api.ConfigPush{Files: files("2"), DryRun: true, Restricted: isRestricted})
+			got := fmt.Sprint(details["j"].Values, details["saltpeter_config"].Values)
+			const want = `[{batch_size 1 2} {schedule "0 1 1 1 *" "0 2 1 1 *"}] [{history_age "11d" "12d"}]`
+			if got != want {
+				t.Errorf("values = %s, want %s", got, want)
+			}
+			if starts := details["j"].NextStarts; len(starts) != 3 || starts[0].Time().UTC().Hour() != 2 {
+				t.Errorf("next starts = %v, want three at 02:00", starts)
+			}
+		}
+		values := push(api.ConfigPush{Files: files("2"), DryRun: true, ShowCommands: true})["j"].Values
+		if len(values) != 4 || values[1].Old != `"run secret1 &> log"` {
+			t.Errorf("values with commands = %v, want command and reboot too", values)
+		}
+	})
+}

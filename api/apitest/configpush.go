@@ -43,6 +43,14 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		out.PartlyCompared = []string{"channel mail"}
 	}
 	out.Keys = map[string][]string{"backup_databases": {"command", "timeout"}, "saltpeter_config": {"history_age"}}
+	job := api.ChangeDetails{Values: []api.ChangedValue{{Key: "timeout", New: `"2h"`}}, NextStarts: []api.Time{}}
+	if push.ShowCommands {
+		job.Values = slices.Insert(job.Values, 0, api.ChangedValue{Key: "command", Old: `"dump"`, New: `"dump -v"`})
+	}
+	out.Details = map[string]api.ChangeDetails{
+		"backup_databases": job,
+		"saltpeter_config": {Values: []api.ChangedValue{{Key: "history_age", Old: `"35d"`, New: `"90d"`}}},
+	}
 
 	// The files must be based on the active revision. A dry run may leave the revision out.
 	skipRevisionCheck := push.DryRun && push.From == 0

@@ -37,6 +37,7 @@ func (c *Client) History(ctx context.Context, limit int) (List[api.Revision], er
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
 	// The append turns a nil list of files into an empty one.
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
+	body.ShowCommands = p.ShowCommands
 	got, err := doJSONRequest[api.ConfigPushed](ctx, c, request{
 		method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout,
 	})

@@ -98,6 +98,7 @@ func (c *apiCall) push(body *api.PushBody, push api.ConfigPush) (any, error) {
 	if body.From != nil {
 		push.From = *body.From
 	}
+	push.ShowCommands = body.ShowCommands
 
 	result, err := c.node.PushConfig(c.ctx(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null

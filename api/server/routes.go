@@ -106,7 +106,8 @@ func (s *Server) routes() map[string]route {
 		// Summaries, which the web pages also show.
 		"GET overview": longPollRoute((*apiCall).getJobsOverview, "group", "new_since").
 			withDoc("Summarize the current state", api.Overview{}),
-		"GET summaries/jobs": longPollRoute((*apiCall).getJobSummaries, withPaginationParams("q", "state", "group")...).
+		"GET summaries/jobs": longPollRoute((*apiCall).getJobSummaries,
+			withPaginationParams("q", "state", "group", "machine")...).
 			withDoc("Summarize the recent runs of each job", api.JobList{}),
 		"GET summaries/jobs/{job}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Job(c.ctx(), c.r.PathValue("job"))

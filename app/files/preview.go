@@ -13,11 +13,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
-// previewPush returns what the files would change in the active configuration. If isRestricted is true, the result
+// previewPush returns what the files would change in the active configuration. If req is restricted, the result
 // doesn't depend on the secrets in the active settings.
-func (p Pusher) previewPush(view *fsm.View, files *config.Result, isRestricted bool) (api.ConfigPushed, error) {
+func (p Pusher) previewPush(view *fsm.View, files *config.Result, req api.ConfigPush) (api.ConfigPushed, error) {
 	active := view.Revision()
 	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs), Problems: files.Problems}
+	if !req.ShowCommands {
+		out.Problems = withoutCommands(out.Problems)
+	}
 	if !files.OK() {
 		return out, nil
 	}
@@ -31,14 +34,14 @@ func (p Pusher) previewPush(view *fsm.View, files *config.Result, isRestricted b
 	}
 	out.Changes = diffDigests(activeDigests, newDigests)
 	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
-	if isRestricted {
+	if req.Restricted {
 		out.Changes.SettingChanges, out.PartlyCompared = settingsview.DiffMasked(&active.Settings, &files.Settings)
 		out.Changes.Settings = len(out.Changes.SettingChanges) > 0
 	} else {
 		out.Changes.SettingChanges = settingsview.Diff(&active.Settings, &files.Settings)
 	}
 	out.DroppedFiles = p.droppedFiles(active, files)
-	out.Keys, err = changedConfigKeys(view, files, out.Changes)
+	err = addChangedKeys(&out, view, files, req.ShowCommands)
 	return out, err
 }
 
@@ -61,20 +64,22 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 	return api.Deletion(view.EstimateDeletion(settings, deleteAt.UnixMilli()))
 }
 
-// changedConfigKeys returns the changed keys of each changed job, by job name. If the settings changed, their keys are
-// listed under settingsSection. The result contains no values, because some values are secrets.
-func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
-	out := map[string][]string{}
-	if changes.Settings {
-		out[settingsSection] = []string{}
-		for _, change := range changes.SettingChanges {
+// addChangedKeys fills in out.Keys and out.Details for the jobs and settings in out.Changes.
+func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result, showCommands bool) error {
+	out.Keys = map[string][]string{}
+	out.Details = map[string]api.ChangeDetails{}
+	if out.Changes.Settings {
+		keys := []string{}
+		for _, change := range out.Changes.SettingChanges {
 			if change.Type == "setting" {
-				out[settingsSection] = append(out[settingsSection], change.Name)
+				keys = append(keys, change.Name)
 			}
 		}
-		slices.Sort(out[settingsSection])
+		slices.Sort(keys)
+		out.Keys[settingsSection] = keys
+		out.Details[settingsSection] = describeSettingsChange(view.Settings(), &files.Settings, keys)
 	}
-	for _, name := range changes.Changed {
+	for _, name := range out.Changes.Changed {
 		// files.Jobs is sorted by name.
 		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
 			return strings.Compare(j.Name, name)
@@ -85,11 +90,12 @@ func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.Config
 		}
 		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
 		if err != nil {
-			return nil, err
+			return err
 		}
-		out[name] = keys
+		out.Keys[name] = keys
+		out.Details[name] = describeJobChange(oldJob.Job, files.Jobs[index], keys, showCommands)
 	}
-	return out, nil
+	return nil
 }
 
 // changedJobKeys returns the keys that differ between two definitions of a job.

@@ -43,7 +43,7 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	if active := view.Revision(); baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
 		files = files.CheckAgainst(active, view.Definition)
 	}
-	out, err := p.previewPush(view, files, req.Restricted)
+	out, err := p.previewPush(view, files, req)
 	if err != nil {
 		return out, err
 	}
@@ -92,8 +92,7 @@ func (p Pusher) activateWithRetries(
 			return preview, err
 		}
 		view = p.State.View()
-		const isRestricted = false
-		if preview, err = p.previewPush(view, files, isRestricted); err != nil {
+		if preview, err = p.previewPush(view, files, api.ConfigPush{}); err != nil {
 			return preview, err
 		}
 	}

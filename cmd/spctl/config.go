@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -32,13 +35,17 @@ func (c *cli) configCommand() *cobra.Command {
 const strictHelp = "With --strict, anything that would be ignored is an error, such as an unknown key, " +
 	"an entry that is no job, a .yml file, or files in a subdirectory."
 
+// checkOptions holds the flags of spctl config check.
+type checkOptions struct{ online, strict bool }
+
 func (c *cli) configCheckCommand() *cobra.Command {
-	var online, strict bool
+	var opts checkOptions
 	cmd := &cobra.Command{
-		Use:   "check [DIR]",
+		Use:   "check [DIR|FILE]...",
 		Short: "Check the *.yaml files of a directory (/etc/saltpeter); needs no node",
 		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. " +
-			"The exit code is 8 if they could not be activated.\n\n" +
+			"The exit code is 8 if they could not be activated. " +
+			"A file is checked together with its directory, whose other files show only their errors.\n\n" +
 			strictHelp + "\n\n" +
 			"With --online, a node also compares the files with the active configuration. For an admin, it matches " +
 			"every job's targets too, and all nodes check the paths and addresses in the settings. " +
@@ -47,33 +54,70 @@ func (c *cli) configCheckCommand() *cobra.Command {
 			"An expression that matches no machine is a warning, " +
 			"and so is an unknown machine in a list or in saltpeter_maintenance. " +
 			"Another warning says how much history lower limits would delete.",
-		Args: argsInRange(0, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dir := firstArgOr(args, "/etc/saltpeter")
-			result := config.Load(dir)
-			c.checkCertificate(result)
-			if online {
-				ctx, cancel := c.requestContext(cmd.Context())
-				defer cancel()
-				if err := c.checkTargets(ctx, result); err != nil {
-					return err
-				}
-				if err := c.checkAgainstActiveConfig(ctx, dir, result); err != nil {
-					if strict {
-						return err
-					}
-					c.printNotices("can't tell whether these files delete history: " + err.Error())
-				}
+			if len(args) == 0 {
+				args = []string{"/etc/saltpeter"}
 			}
-			if strict {
-				result.RejectIgnored()
+			if err := minArgs(1, "DIR")(cmd, args); err != nil {
+				return err
 			}
-			return c.showConfigCheck(result)
+			return c.checkPaths(cmd.Context(), args, opts)
 		},
 	}
-	cmd.Flags().BoolVar(&online, "online", false, "ask a node what the jobs' targets match")
-	cmd.Flags().BoolVar(&strict, "strict", false, "fail if a part of the files would be ignored")
+	cmd.Flags().BoolVar(&opts.online, "online", false, "ask a node what the jobs' targets match")
+	cmd.Flags().BoolVar(&opts.strict, "strict", false, "fail if a part of the files would be ignored")
 	return cmd
+}
+
+// checkPaths checks each directory that is in paths, or has a file in it.
+func (c *cli) checkPaths(ctx context.Context, paths []string, opts checkOptions) error {
+	filesByDir := map[string][]string{}
+	for _, path := range paths {
+		dir, file := path, wholeDirectory
+		if info, err := os.Stat(path); err == nil && !info.IsDir() {
+			dir, file = filepath.Dir(path), filepath.Base(path)
+		}
+		filesByDir[dir] = append(filesByDir[dir], file)
+	}
+	if len(filesByDir) > 1 && c.wantsJSONOrYAML() {
+		return usageErrorf("JSON and YAML describe only one directory").WithHint("check each one separately")
+	}
+
+	isValid := true
+	for _, dir := range slices.Sorted(maps.Keys(filesByDir)) {
+		result, err := c.checkDirectory(ctx, dir, opts)
+		if err != nil {
+			return err
+		}
+		keepRelevantProblems(result, filesByDir[dir])
+		if err := c.showConfigCheck(dir, result); err != nil {
+			return err
+		}
+		isValid = isValid && result.OK()
+	}
+	return errorOrExitCode(nil, isValid, exitInvalidConfig)
+}
+
+func (c *cli) checkDirectory(ctx context.Context, dir string, opts checkOptions) (*config.Result, error) {
+	result := config.Load(dir)
+	c.checkCertificate(result)
+	if opts.online {
+		ctx, cancel := c.requestContext(ctx)
+		defer cancel()
+		if err := c.checkTargets(ctx, result); err != nil {
+			return nil, err
+		}
+		if err := c.checkAgainstActiveConfig(ctx, dir, result); err != nil {
+			if opts.strict {
+				return nil, err
+			}
+			c.printNotices("can't tell whether these files delete history: " + err.Error())
+		}
+	}
+	if opts.strict {
+		result.RejectIgnored()
+	}
+	return result, nil
 }
 
 // checkCertificate checks the API's configured TLS certificate, and records any problem in the given result. It does
@@ -96,27 +140,53 @@ func (c *cli) checkCertificate(result *config.Result) {
 	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
 
-// dropMigrationNotes removes from result the notes about differences from the Python Saltpeter, this program's
-// predecessor.
-func dropMigrationNotes(result *config.Result) {
-	countBefore := len(result.Problems)
-	// In files written for the Python Saltpeter, the differences are warnings instead of notes, so they stay.
+// wholeDirectory stands for all files in a list of file names.
+const wholeDirectory = "."
+
+// keepRelevantProblems reduces a result to its errors, and the other problems of the named files. It is an error to
+// name a file that isn't read.
+func keepRelevantProblems(result *config.Result, files []string) {
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {
-		return p.Python && p.Level == config.LevelNote
+		isNamed := slices.Contains(files, wholeDirectory) || slices.Contains(files, p.File)
+		// In files written for the Python Saltpeter, the differences from it are warnings instead of notes, and stay.
+		isDropped := (p.Python && p.Level == config.LevelNote) || (!isNamed && p.Level != config.LevelError)
+		if isDropped && p.Level == config.LevelNote {
+			result.Counts.Notes--
+		} else if isDropped {
+			result.Counts.Warnings--
+		}
+		return isDropped
 	})
-	result.Counts.Notes -= countBefore - len(result.Problems)
+	for _, file := range files {
+		hasError := func(p saltpeter.Problem) bool { return p.File == file && p.Level == config.LevelError }
+		if file != wholeDirectory && !slices.Contains(result.Files, file) &&
+			!slices.ContainsFunc(result.Problems, hasError) {
+			result.AddProblem(saltpeter.Problem{
+				File: file, Level: config.LevelError, Message: "was not checked, because its name doesn't end in .yaml",
+			})
+		}
+	}
 }
 
-func (c *cli) showConfigCheck(result *config.Result) error {
-	dropMigrationNotes(result)
-	var err error
+func (c *cli) showConfigCheck(dir string, result *config.Result) error {
 	if c.wantsJSONOrYAML() {
-		err = c.printValue(configCheckResult{
+		return c.printValue(configCheckResult{
 			Valid: result.OK(), Jobs: result.Counts.Jobs, Files: result.Counts.Files,
 			Problems: append([]saltpeter.Problem{}, result.Problems...), // prints as [] if empty, not as null
 		})
-	} else {
-		c.stdout("%s", result)
 	}
-	return errorOrExitCode(err, result.OK(), exitInvalidConfig)
+	c.stdout("%s%s\n", formatProblemsIn(dir, result.Problems), result.Summary())
+	return nil
+}
+
+// formatProblemsIn formats the problems of the files in dir, with paths that open from the working directory.
+func formatProblemsIn(dir string, problems []saltpeter.Problem) string {
+	problems = slices.Clone(problems)
+	for i, p := range problems {
+		path := filepath.Join(dir, p.File)
+		if _, err := os.Lstat(path); err == nil && p.File != dir { // File can also name a node
+			problems[i].File = path
+		}
+	}
+	return config.Format(problems)
 }

@@ -21,7 +21,8 @@ var examples = map[string]string{
 	"spctl jobs":         "spctl jobs --failing\nspctl jobs pg_dump\nspctl jobs db07 --group db",
 	"spctl jobs show":    "spctl jobs show backup",
 	"spctl jobs targets": "spctl jobs targets backup",
-	"spctl jobs explain": "spctl jobs explain --expr '30 2 * * mon-fri' --timezone Europe/Zurich",
+	"spctl jobs explain": "spctl jobs explain backup\n" +
+		"spctl jobs explain --expr '30 2 * * mon-fri' --timezone Europe/Zurich",
 	"spctl jobs skips":   "spctl jobs skips backup",
 	"spctl jobs planned": "spctl jobs planned\nspctl jobs planned backup",
 	"spctl jobs pause":   "spctl jobs pause backup --for 2h --reason 'new disks'",
@@ -35,7 +36,7 @@ var examples = map[string]string{
 		"spctl start backup --failed-of backup_1795399500\n" +
 		"spctl start deploy VERSION=1.4 --at 02:00",
 	"spctl runs":          "spctl runs --state unsuccessful --since 18:00\nspctl runs backup -m db07 --since 3d",
-	"spctl runs show":     "spctl runs show backup_1795399500",
+	"spctl runs show":     "spctl runs show backup_1795399500\nspctl runs show backup",
 	"spctl runs machines": "spctl runs machines backup_1795399500",
 	"spctl logs":          "spctl logs backup\nspctl logs backup_1795399500 --failed\nspctl logs backup -f",
 	"spctl search": "spctl search 'No space left' --since 7d\n" +

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,14 +35,18 @@ type explainFlags struct {
 func (c *cli) explainCommand() *cobra.Command {
 	var f explainFlags
 	cmd := &cobra.Command{
-		Use:   "explain --expr EXPR|--job JOB",
+		Use:   "explain JOB|--expr EXPR",
 		Short: "Show when a job or a schedule is due; a schedule needs no node",
 		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec " +
 			"min hour dom mon dow year), or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if " +
 			"it is not valid.",
-		Args: exactArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Args: argsInRange(0, "JOB"),
+		RunE: func(cmd *cobra.Command, args []string) error {
 			f.hasExpr = cmd.Flags().Changed("expr")
+			if len(args) == 1 && (f.job != "" || f.hasExpr || strings.ContainsAny(args[0], " *")) {
+				return usageErrorf("unexpected argument %q", args[0]).WithHint("usage: %s", cmd.UseLine())
+			}
+			f.job = firstArgOr(args, f.job)
 
 			// Warn about flags that have no effect. Using both --job and --expr is an error, further down.
 			hasScheduleFlags := f.ScheduleText != (cronexpr.ScheduleText{})
@@ -74,13 +79,13 @@ func (c *cli) explainCommand() *cobra.Command {
 	flags.StringVar(&f.Match, "day-match", "", "how to combine day of month and day of week: and, or")
 	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
 	flags.StringVar(&f.Except, "except", "", "days to skip, such as 25 dec,2026-12-28..2026-12-31")
-	flags.StringVar(&f.job, "job", "", "a job, instead of an expression")
+	flags.StringVar(&f.job, "job", "", "the same as JOB")
 	flags.StringVar(&f.filesDir, "files", "",
 		"with --job: read the job from this directory instead of the active configuration")
 	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
 	flags.IntVarP(&f.count, "n", "n", 5, "how many to list")
 	c.registerFlagCompletion(cmd, "job", allJobNames)
-	return cmd
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 // explainJobFromFiles prints when a job would be due according to configuration files that are not active yet.

@@ -142,7 +142,7 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 		}
 
 		if e.Field == "except" {
-			c.stderr("  calendars are defined in configuration files: spctl jobs explain --job JOB --files DIR\n")
+			c.stderr("  calendars are defined in configuration files: spctl jobs explain JOB --files DIR\n")
 		}
 		if e.Hint != "" {
 			c.stderr("  %s\n", printable(e.Hint))

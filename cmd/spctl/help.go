@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,11 +15,12 @@ import (
 // built into spctl, so it works on hosts that don't have the manual's files.
 func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "help [COMMAND|TOPIC]",
+		Use:   "help [COMMAND|TOPIC|KEY]",
 		Short: "Show the help of a command, or a page of the manual",
-		Long: "Show the help of a command, or a page of the manual. If both have the same name, " +
-			"the page is shown.\n\nTopics: " + strings.Join(helpTopics(), ", ") + ".",
-		Example: "  spctl help start\n  spctl help quickstart",
+		Long: "Show the help of a command, a page of the manual, or its entry for a job key or a setting. " +
+			"If a command and a topic have the same name, the page is shown.\n\nTopics: " +
+			strings.Join(helpTopics(), ", ") + ".",
+		Example: "  spctl help start\n  spctl help quickstart\n  spctl help batch_size",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -33,16 +35,40 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// helpTopics returns the names of the manual's pages.
+// helpTopics returns the topics of the manual's pages, in alphabetical order.
 func helpTopics() (names []string) {
 	pages, err := docs.Pages.ReadDir(".")
 	if err != nil { // can't happen, because the pages are embedded
 		return nil
 	}
 	for _, p := range pages {
-		names = append(names, strings.TrimSuffix(p.Name(), ".md"))
+		names = append(names, topicOfPage(strings.TrimSuffix(p.Name(), ".md")))
 	}
+	slices.Sort(names)
 	return names
+}
+
+// renamedPages lists the pages whose file is named like an unrelated command. "spctl help logs" explains the command,
+// so the page logs.md needs another topic. The files keep their names, because links point to them.
+var renamedPages = map[string]struct{ topic, subject string }{
+	"logs":   {"log-files", "the job log files on the nodes"},
+	"search": {"search-servers", "Elasticsearch and OpenSearch"},
+	"states": {"run-states", "the states of runs and machines"},
+}
+
+// topicOfPage returns the topic that shows a page. The page's name is that of its file, without ".md".
+func topicOfPage(page string) string {
+	return cmp.Or(renamedPages[page].topic, page)
+}
+
+// pageOfTopic returns the name of the page that covers a topic. The page may not exist.
+func pageOfTopic(topic string) string {
+	for page, renamed := range renamedPages {
+		if renamed.topic == topic {
+			return page
+		}
+	}
+	return cmp.Or(movedTopics[topic], topic)
 }
 
 // movedTopics maps topics that no longer have a page of their own to the page that covers them.
@@ -57,24 +83,38 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 
 	requested := strings.Join(args, "-")
 	topic := strings.ToLower(strings.TrimSuffix(requested, ".md"))
-	topic = cmp.Or(movedTopics[topic], topic)
+	renamed, isRenamed := renamedPages[topic]
+	topic = pageOfTopic(topic)
 
 	page, err := docs.Pages.ReadFile(topic + ".md")
 	isPage := err == nil
 
-	// If a page and a command have the same name, prefer the page. The command's help is also available through --help.
+	// If a page is about the command of the same name, prefer the page. The command's help is also available through
+	// --help. A key's entry follows either.
+	entry := renderManualPage(findKeyEntries(strings.ReplaceAll(topic, "-", "_")), c.textWidth(), c.useColor())
 	switch {
+	case isCommand && isRenamed:
+		if err := command.Help(); err != nil {
+			return err
+		}
+		c.printData("\nFor %s: spctl help %s\n", renamed.subject, renamed.topic)
 	case isPage:
 		c.printData("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))
 		if isCommand {
 			c.printData("\nFor the command's flags and examples: %s --help\n", command.CommandPath())
 		}
-		return nil
 	case isCommand:
-		return command.Help()
+		if err := command.Help(); err != nil {
+			return err
+		}
+	case entry == "":
+		nearest := suggest.Nearest(requested, append(helpTopics(), subcommandNames(root)...))
+		return usageErrorf("there is no command, topic or key %q", requested).
+			WithHint("%s", didYouMean(nearest, "see: spctl help; for the keys: spctl help jobs"))
 	}
-
-	nearest := suggest.Nearest(requested, append(helpTopics(), subcommandNames(root)...))
-	return usageErrorf("there is no command or topic %q", requested).
-		WithHint("%s", didYouMean(nearest, "see: spctl help"))
+	if entry != "" && (isPage || isCommand) {
+		entry = "\n" + entry
+	}
+	c.printData("%s", entry)
+	return nil
 }

@@ -25,8 +25,10 @@ func TestHelpShowsPages(t *testing.T) {
 		isCommand   bool
 	}{
 		{"jobs", "jobs", true},
-		{"logs", "logs", true},
-		{"search", "search", true},
+		{"log-files", "logs", false},
+		{"search-servers", "search", false},
+		{"run-states", "states", false},
+		{"logs.md", "logs", false},
 		{"cluster", "cluster", true},
 		{"jobs.md", "jobs", false},
 		{"quickstart", "quickstart", false},
@@ -50,6 +52,26 @@ func TestHelpShowsPages(t *testing.T) {
 	for _, line := range []string{"jobs --help", "help jobs show", "help start"} {
 		if got := output(line); !strings.Contains(got, "Usage:") {
 			t.Errorf("spctl %s does not show the command's help:\n%s", line, got)
+		}
+	}
+}
+
+func TestHelpPrefersCommandToUnrelatedPage(t *testing.T) {
+	n := apitest.New()
+	topicsByCommand := map[string]string{"logs": "log-files", "search": "search-servers", "states": "run-states"}
+	for command, topic := range topicsByCommand {
+		_, usage, _ := runSpctl(t.Context(), n, "", nil, command, "--help")
+		usage, _, _ = strings.Cut(usage, "\nFlags:") // only --help lists itself among the flags
+		code, out, _ := runSpctl(t.Context(), n, "", nil, "help", command)
+		if code != 0 || !strings.HasPrefix(out, usage) || !strings.HasSuffix(out, ": spctl help "+topic+"\n") {
+			t.Errorf("spctl help %s: exit %d, want the command's help and the topic %s:\n%s", command, code, topic, out)
+		}
+		assertFitsWidth(t, out, 80)
+		if topics := helpTopics(); slices.Contains(topics, command) || !slices.Contains(topics, topic) {
+			t.Errorf("the topics are %v, want %s instead of %s", topics, topic, command)
+		}
+		if got, want := formatManualLink("see", command+".md#part"), "see (spctl help "+topic+")"; got != want {
+			t.Errorf("a link to %s.md is shown as %q, want %q", command, got, want)
 		}
 	}
 }

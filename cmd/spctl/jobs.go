@@ -52,6 +52,9 @@ func (c *cli) jobsCommand() *cobra.Command {
 	})
 
 	c.addGroupFlag(cmd, &f.group)
+	cmd.Flags().StringArrayVarP(&f.machines, "machine", "m", nil,
+		"only the jobs that run on one of these machines; patterns such as web-* work")
+	c.registerFlagCompletion(cmd, "machine", machineNames)
 	cmd.Flags().BoolVar(&f.failing, "failing", false, "only the jobs that still fail, or are blocked, missed or late")
 	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than 1 to 4 weeks ago")
 	cmd.Flags().StringVar(&f.search, "search", "", "like TEXT, but matches the same jobs in every output format")

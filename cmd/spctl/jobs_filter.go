@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,8 @@ type jobFilter struct {
 	group   string
 	failing bool // only jobs that have an open problem
 	slower  bool // only jobs that take longer than they used to
+
+	machines []string
 }
 
 // findJobs returns the jobs that match f. It returns a not-found error if f has a search text that matches no job.
@@ -50,15 +53,22 @@ func (c *cli) findJobs(
 		}
 	}
 
-	var requiredStates []string
+	machines, err := parseMachineNames(f.machines)
+	if err != nil {
+		return jobs, err
+	}
+	var conditions []url.Values
+	if len(machines) > 0 {
+		conditions = append(conditions, url.Values{"machine": {strings.Join(machines, ",")}})
+	}
 	if f.failing {
-		requiredStates = append(requiredStates, api.JobStateFailing)
+		conditions = append(conditions, url.Values{"state": {api.JobStateFailing}})
 	}
 	if f.slower {
-		requiredStates = append(requiredStates, "slower")
+		conditions = append(conditions, url.Values{"state": {"slower"}})
 	}
-	for _, state := range requiredStates {
-		names, err := fetchJobNames(ctx, cl, url.Values{"state": {state}})
+	for _, condition := range conditions {
+		names, err := fetchJobNames(ctx, cl, condition)
 		if err != nil {
 			return jobs, err
 		}

@@ -21,8 +21,7 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 		return nil, runErr
 	}
 
-	if newest, _ := fetchNewestRun(ctx, cl, runOrJob); newest != nil {
-		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(newest.ID))
+	if newest := c.findNewestRun(ctx, cl, runOrJob); newest != nil {
 		return newest, nil
 	}
 
@@ -31,6 +30,15 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 		return c.waitForFirstRun(ctx, cl, runOrJob)
 	}
 	return nil, c.withRunHint(ctx, cl, runOrJob, runErr)
+}
+
+// findNewestRun returns a job's newest run and tells the user which that is. It returns nil if it finds none.
+func (c *cli) findNewestRun(ctx context.Context, cl *client.Client, job string) *api.Run {
+	newest, _ := fetchNewestRun(ctx, cl, job) // the caller reports the run as missing
+	if newest != nil {
+		c.stderr("newest run of %s: %s\n", printable(job), printable(newest.ID))
+	}
+	return newest
 }
 
 func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {

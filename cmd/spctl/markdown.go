@@ -222,8 +222,8 @@ var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
 // web link, "label (spctl help PAGE)" for a page of the manual, and otherwise just the label.
 func formatManualLink(label, destination string) string {
 	if match := manualPageLink.FindStringSubmatch(destination); match != nil {
-		topic := match[1]
-		if label == topic+".md" { // a file name would mean nothing in a terminal
+		topic := topicOfPage(match[1])
+		if label == match[1]+".md" { // a file name would mean nothing in a terminal
 			return "spctl help " + topic
 		}
 		return label + " (spctl help " + topic + ")"

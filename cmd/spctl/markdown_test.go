@@ -51,7 +51,7 @@ func TestRenderManualPage(t *testing.T) {
 // Apart from code and single long words, every page of the manual fits the terminal.
 func TestManualPagesFitTerminal(t *testing.T) {
 	for _, topic := range helpTopics() {
-		page, err := docs.Pages.ReadFile(topic + ".md")
+		page, err := docs.Pages.ReadFile(pageOfTopic(topic) + ".md")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,6 +25,8 @@ type pushOptions struct {
 	dryRun  bool
 	strict  bool
 	yes     bool
+
+	showCommands bool
 }
 
 func (c *cli) configPushCommand() *cobra.Command {
@@ -52,6 +55,8 @@ func (c *cli) configPushCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "only show what would change; a viewer may do this")
 	cmd.Flags().BoolVar(&opts.strict, "strict", false,
 		"fail if a part of the files would be ignored, or a whole file dropped without -y")
+	cmd.Flags().BoolVar(&opts.showCommands, "show-commands", false,
+		"also show the old and new text of changed commands, which may contain passwords")
 	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before anything is removed")
 	return cmd
 }
@@ -61,11 +66,13 @@ func (c *cli) configPushCommand() *cobra.Command {
 func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	files, readProblems := config.ReadDir(opts.dir)
 	if slices.ContainsFunc(readProblems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
-		return c.showInvalidConfig(&api.ConfigPushed{Problems: readProblems})
+		return c.showInvalidConfig(opts.dir, &api.ConfigPushed{Problems: readProblems})
 	}
 
 	// Let a node check the files and compare them with the active configuration.
-	req := api.ConfigPush{Files: toAPIConfigFiles(files), From: opts.from, DryRun: true}
+	req := api.ConfigPush{
+		Files: toAPIConfigFiles(files), From: opts.from, DryRun: true, ShowCommands: opts.showCommands,
+	}
 	dryRunResp, err := c.sendConfigPush(ctx, req)
 	if err != nil {
 		return err
@@ -76,15 +83,15 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		rejectIgnored(preview, files)
 	}
 	if !preview.Valid {
-		return c.showInvalidConfig(preview)
+		return c.showInvalidConfig(opts.dir, preview)
 	}
 
-	c.stderrUnlessQuiet("%s", config.Format(preview.Problems))
+	c.stderrUnlessQuiet("%s", formatProblemsIn(opts.dir, preview.Problems))
 	title := "no configuration is active yet; these files add"
 	if preview.Revision > 0 {
 		title = fmt.Sprintf("changes to revision %d", preview.Revision)
 	}
-	c.showConfigChanges(title, preview.Changes, preview.Keys)
+	c.showConfigChanges(title, preview.Changes, c.describeChangedKeys(preview))
 	for _, name := range preview.DroppedFiles {
 		c.stdoutUnlessQuiet("%s\n", c.colorize(red, "- file "+printable(name)))
 	}
@@ -196,9 +203,9 @@ func toAPIConfigFiles(files []config.File) []api.ConfigFile {
 
 // showInvalidConfig prints why configuration files can't be activated. The returned error makes spctl exit with
 // exitInvalidConfig.
-func (c *cli) showInvalidConfig(result *api.ConfigPushed) error {
+func (c *cli) showInvalidConfig(dir string, result *api.ConfigPushed) error {
 	if !c.wantsJSONOrYAML() {
-		c.stdout("%snothing was changed: the files have errors\n", config.Format(result.Problems))
+		c.stdout("%snothing was changed: the files have errors\n", formatProblemsIn(dir, result.Problems))
 	} else if err := c.printValue(result); err != nil {
 		return err
 	}
@@ -227,9 +234,9 @@ func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.Config
 // maxChangesShown limits the added and changed jobs that spctl prints as text. Removals are always printed.
 const maxChangesShown = 100
 
-// showConfigChanges prints one line for each job, setting and channel that differs. changedKeysByJob may be nil. If it
-// has an entry for a job, the job's line also names the changed keys.
-func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, changedKeysByJob map[string][]string) {
+// showConfigChanges prints one line for each job, setting and channel that differs. details may be nil. It has text to
+// append to those lines, by the name that they show.
+func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, details map[string]string) {
 	if changes.Empty() {
 		c.stdoutUnlessQuiet("%s: none\n", title)
 		return
@@ -238,11 +245,7 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, change
 	var lines []string
 	add := func(color, symbol string, names ...string) {
 		for _, name := range names {
-			line := symbol + " " + printable(name)
-			if changedKeys := changedKeysByJob[name]; len(changedKeys) > 0 {
-				line += ": " + printable(strings.Join(changedKeys, ", "))
-			}
-			lines = append(lines, c.colorize(color, line))
+			lines = append(lines, c.colorize(color, symbol+" "+printable(name))+details[name])
 		}
 	}
 	add(green, "+", changes.Added...)
@@ -268,6 +271,36 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, change
 		lines = append(lines, c.colorize(red, "- history: "+historyDeletionText(changes.Deletes)))
 	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
+}
+
+// describeChangedKeys returns the details for showConfigChanges: the changed keys, their values, and the next starts.
+func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
+	describe := func(v api.ChangedValue) string {
+		return printable(cmp.Or(v.Old, "not set") + " -> " + cmp.Or(v.New, "not set"))
+	}
+	texts := map[string]string{}
+	for _, v := range preview.Details["saltpeter_config"].Values {
+		texts[saltpeter.SettingChange{Type: "setting", Name: v.Key}.Subject()] = ": " + describe(v)
+	}
+	for name, keys := range preview.Keys {
+		if len(keys) > 0 {
+			texts[name] = ": " + printable(strings.Join(keys, ", "))
+		}
+	}
+	for _, job := range preview.Changes.Changed {
+		details := preview.Details[job]
+		for _, v := range details.Values {
+			texts[job] += "\n    " + printable(v.Key) + ": " + describe(v)
+		}
+		var starts []string
+		for _, start := range details.NextStarts {
+			starts = append(starts, c.formatTime(start))
+		}
+		if details.NextStarts != nil {
+			texts[job] += "\n    next starts: " + cmp.Or(strings.Join(starts, ", "), "none")
+		}
+	}
+	return texts
 }
 
 func historyDeletionText(d api.Deletion) string {

@@ -19,6 +19,7 @@ func (c *cli) runsCommand() *cobra.Command {
 	var f runFilterFlags
 	var limit int
 	var cursor string
+	var onlyFailed bool
 	cmd := &cobra.Command{
 		Use:   "runs [JOB]",
 		Short: "List runs, newest first; show one and its machines",
@@ -29,6 +30,9 @@ func (c *cli) runsCommand() *cobra.Command {
 			}
 			if len(args) == 1 {
 				f.job = args[0]
+			}
+			if onlyFailed {
+				f.state = api.StateUnsuccessful
 			}
 			if limit < 1 {
 				return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
@@ -46,6 +50,8 @@ func (c *cli) runsCommand() *cobra.Command {
 		},
 	}
 	c.addRunFilterFlags(cmd, &f)
+	cmd.Flags().BoolVar(&onlyFailed, "failed", false, "the same as --state "+api.StateUnsuccessful)
+	cmd.MarkFlagsMutuallyExclusive("failed", "state")
 	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")
 	cmd.Flags().StringVar(&cursor, "cursor", "", "continue a list from its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())

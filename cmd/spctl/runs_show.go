@@ -20,8 +20,8 @@ import (
 
 func (c *cli) runsShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "show RUN",
-		Short: "Show one run or planned start",
+		Use:   "show RUN|JOB",
+		Short: "Show one run or planned start, or a job's newest run",
 		Args:  exactArgs("RUN"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			return c.showRunOrPlannedStart(ctx, cl, args[0])
@@ -41,6 +41,8 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 				})
 			}
 			resp, err = cl.Run(ctx, id) // the run began between the two requests
+		} else if newest := c.findNewestRun(ctx, cl, id); newest != nil {
+			resp, err = cl.Run(ctx, newest.ID)
 		}
 	}
 

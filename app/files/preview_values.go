@@ -1,0 +1,96 @@
+package files
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/settingsview"
+)
+
+// Previews end up in the logs of CI, which more people can read than the API. So they omit the values of keys that can
+// hold a secret, and of unknown keys.
+
+const (
+	maxPreviewValueBytes = 2000
+	previewedStarts      = 3
+)
+
+var (
+	commandKeys = []string{"command", "function", "reboot"}
+	privateKeys = []string{
+		"env", "secrets", "heartbeat_url", "public_url", "salt_api", "oidc",
+		"elasticsearch", "elasticsearch_access", "opensearch", "opensearch_access",
+	}
+)
+
+// withoutCommands returns a copy of the problems in which those about commands don't quote their lines.
+func withoutCommands(problems []saltpeter.Problem) []saltpeter.Problem {
+	problems = slices.Clone(problems)
+	for i, p := range problems {
+		if slices.ContainsFunc(commandKeys, func(key string) bool { return strings.Contains(p.Path, "."+key) }) {
+			problems[i].Source = ""
+		}
+	}
+	return problems
+}
+
+// describeJobChange returns the values of a job's changed keys, and its next starts if its schedule has changed.
+func describeJobChange(oldJob, newJob *saltpeter.Job, keys []string, showCommands bool) api.ChangeDetails {
+	var before, after map[string]any
+	_ = json.Unmarshal(oldJob.Written, &before) // a job is always a mapping
+	_ = json.Unmarshal(newJob.Written, &after)
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+		return !config.IsJobKey(key) || (slices.Contains(commandKeys, key) && !showCommands)
+	})
+	details := api.ChangeDetails{Values: changedValues(before, after, keys)}
+	if oldJob.Schedule != newJob.Schedule {
+		details.NextStarts = []api.Time{}
+		for _, start := range cronexpr.CompileCached(&newJob.Schedule).Explain(time.Now(), previewedStarts).Next {
+			details.NextStarts = append(details.NextStarts, api.TimeOf(start))
+		}
+	}
+	return details
+}
+
+func describeSettingsChange(before, after *saltpeter.Settings, keys []string) api.ChangeDetails {
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !config.IsSettingKey(key) })
+	return api.ChangeDetails{Values: changedValues(settingsview.Masked(before), settingsview.Masked(after), keys)}
+}
+
+// changedValues returns those of the keys that are written differently, unless their values may be private.
+func changedValues(before, after map[string]any, keys []string) (values []api.ChangedValue) {
+	for _, key := range keys {
+		oldText, newText := encodeValue(before[key]), encodeValue(after[key])
+		looksPrivate := strings.Contains(oldText+newText, "://") || script.MayContainSecret(oldText+"\n"+newText)
+		isPrivate := slices.Contains(privateKeys, key) || (looksPrivate && !slices.Contains(commandKeys, key))
+		if !isPrivate && !reflect.DeepEqual(before[key], after[key]) {
+			values = append(values, api.ChangedValue{
+				Key: key,
+				Old: plain.Truncate(oldText, maxPreviewValueBytes),
+				New: plain.Truncate(newText, maxPreviewValueBytes),
+			})
+		}
+	}
+	return values
+}
+
+// encodeValue returns a decoded JSON value as JSON, or "" for nil.
+func encodeValue(value any) string {
+	if value == nil {
+		return ""
+	}
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value) // it came from JSON
+	return strings.TrimSpace(text.String())
+}

@@ -1,0 +1,1 @@
+b: {after: a, targets: web1, command: 'id &> /dev/null'}
