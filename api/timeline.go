@@ -51,6 +51,8 @@ type Lane struct {
 	Planned []Span `json:"planned"`
 	Off     []Span `json:"off"` // maintenance windows and pauses
 	Killed  []Span `json:"killed,omitempty"`
+	// UsualMillis is the expected duration of a run, or 0 if unknown.
+	UsualMillis int64 `json:"usual_ms,omitempty"`
 }
 
 // Span is a time range in one row of a timeline (a [Lane]). It represents a run, a scheduled start or a maintenance
@@ -59,6 +61,8 @@ type Span struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`
 	N    int  `json:"n"` // number of runs, starts or windows in the span
+	// Run is set if the span is a single run.
+	Run string `json:"run,omitempty"`
 }
 
 // TimelineEvent is a group of similar failed runs, or of similar skipped starts.

@@ -58,8 +58,8 @@ var expectedRights = slices.Concat(
 	readCases(anyone, "/", `healthz readyz leader api/v1/openapi.json {$} ui ui/login ui/group ui/jobs/{job}/start
 		details/{job...}`),
 	readCases(viewer, "/", "metrics version config running timeline status"),
-	readCases(viewer, "/ui/", `{$} jobs jobs/{job} goto runs runs/{run} resources timeline tonight machines
-		maintenance notifications cluster activity live`),
+	readCases(viewer, "/ui/", `{$} jobs jobs/{job} goto runs runs/{run} runs/{run}/output resources timeline
+		tonight machines maintenance notifications cluster activity live`),
 	readCases(viewer, "/api/v1/", `jobs jobs/{job} jobs/{job}/next jobs/{job}/skips jobs/{job}/runs jobs/{job}/failing
 		jobs/{job}/targets planned-starts planned-starts/{id} skips runs runs/{run} runs/{run}/groups
 		runs/{run}/machines runs/{run}/machines/{machine} runs/{run}/machines/{machine}/output
@@ -74,6 +74,8 @@ var expectedRights = slices.Concat(
 		{weakest: anyone, route: "GET /ui/static/{version}/{file}", refusal: 404},
 		{weakest: anyone, route: "POST /ui/login", body: "token=wrong", refusal: 401},
 		{weakest: anyone, route: "POST /ui/logout"},
+		{weakest: anyone, route: "GET /ui/oidc", refusal: 404},
+		{weakest: anyone, route: "GET /ui/oidc/callback", refusal: 404},
 		{weakest: viewer, route: "GET /ui/", query: "nothing", refusal: 404},
 		{weakest: viewer, route: "GET /ui/failing", query: "?job=j&do=start"},
 		{weakest: viewer, route: "GET /ws", refusal: 426},
@@ -237,7 +239,7 @@ func isDenial(resp *httptest.ResponseRecorder) bool {
 	return resp.Code == 401 || resp.Code == 403 || strings.HasPrefix(resp.Header().Get("Location"), "/ui/login?back")
 }
 
-// The callers try each request in turn, from the weakest on. So a request would still work for those that are denied.
+// The weakest caller goes first, so a denial can't be due to a stronger caller having already done the action.
 func TestEveryRouteForEveryRole(t *testing.T) {
 	withRightsRig(t, func(r *rightsRig) {
 		for _, test := range expectedRights {
@@ -284,6 +286,11 @@ func TestEveryRouteHasExpectedRights(t *testing.T) {
 		for _, match := range matches {
 			routes = append(routes, string(match[1]))
 		}
+	}
+
+	source, _ := os.ReadFile("../api/server/handler.go")
+	if count := strings.Count(string(source), "mux.Handle"); count != 5 {
+		t.Errorf("api/server/handler.go registers handlers in %d places: add new routes to expectedRights", count)
 	}
 
 	for _, route := range routes {

@@ -19,7 +19,10 @@ import (
 
 // ansiRenderer converts a command's terminal output to HTML. It escapes text, turns color codes into CSS classes, and
 // drops other control sequences. The current style carries over from one chunk to the next.
-type ansiRenderer struct{ style textStyle }
+type ansiRenderer struct {
+	style   textStyle
+	numbers *lineNumberer // may be nil
+}
 
 // ASCII control characters.
 const (
@@ -43,7 +46,7 @@ func (a *ansiRenderer) renderWithGaps(
 		isComplete := isLastChunk || precedesGap // no later chunk continues this part
 
 		var rendered bytes.Buffer
-		partConsumed := a.render(&rendered, part.Text, isComplete)
+		partConsumed := a.renderLines(&rendered, part.Text, isComplete)
 		if followsGap && partConsumed == 0 && !isComplete {
 			// Nothing after the gap was consumed, so the next chunk starts at the gap. Don't show the gap twice.
 			return consumed
@@ -59,6 +62,26 @@ func (a *ansiRenderer) renderWithGaps(
 			b.WriteByte('\n')
 		}
 		consumed += partConsumed
+	}
+	return consumed
+}
+
+// renderLines is like render, but numbers the lines.
+func (a *ansiRenderer) renderLines(b *bytes.Buffer, text []byte, isLastChunk bool) (consumed int) {
+	if a.numbers == nil {
+		return a.render(b, text, isLastChunk)
+	}
+	var rendered bytes.Buffer
+	for line := range bytes.Lines(text) {
+		pieces := a.numbers.splitAtHit(line)
+		for i, piece := range pieces {
+			rendered.Reset()
+			isComplete := isLastChunk || i < len(pieces)-1 || bytes.HasSuffix(piece, []byte("\n"))
+			if n := a.render(&rendered, piece, isComplete); n > 0 {
+				a.numbers.write(b, piece[:n], rendered.Bytes(), len(pieces) == 1 || i == 1)
+				consumed += n
+			}
+		}
 	}
 	return consumed
 }

@@ -100,7 +100,7 @@ func FuzzANSIRenderer(f *testing.F) {
 		for len(rest) > buffered {
 			buffered = min(buffered+size, len(rest))
 			consumed := renderer.render(&b, rest[:buffered], buffered == len(rest))
-			renderer = ansiRenderer{parseTextStyle(renderer.style.String())} // as when a browser reconnects
+			renderer = ansiRenderer{style: parseTextStyle(renderer.style.String())} // as when a browser reconnects
 			rest, buffered = rest[consumed:], buffered-consumed
 		}
 		got := spanTagPattern.ReplaceAllString(b.String(), "")

@@ -40,24 +40,16 @@ func formatTwoUnits(large int64, largeUnit string, small int64, smallUnit string
 	return fmt.Sprintf("%d %s %02d %s", large, largeUnit, small, smallUnit)
 }
 
-// formatDurationRange formats a range of durations, such as "12 to 14 min". A shared unit appears only once.
+// formatDurationRange formats a range of durations, such as "12 to 14 s". Those under a second are shown as "1 s".
 func formatDurationRange(minMillis, maxMillis int64) string {
-	low := formatRoughMillis(minMillis)
-	high := formatRoughMillis(maxMillis)
-	if low == high {
+	low, high := formatDuration(max(minMillis, 1000)), formatDuration(max(maxMillis, 1000))
+	switch {
+	case low == high:
 		return low
-	}
-	lowNumber, lowUnit, _ := strings.Cut(low, " ")
-	_, highUnit, _ := strings.Cut(high, " ")
-	if lowUnit == highUnit {
-		low = lowNumber
+	case maxMillis < secondsPerMinute*1000:
+		low = strings.TrimSuffix(low, " s")
 	}
 	return low + " to " + high
-}
-
-// formatRoughMillis formats a duration in a single unit, such as "3 min". Durations under a second are shown as "1 s".
-func formatRoughMillis(millis int64) string {
-	return formatOneUnit(max(time.Duration(millis)*time.Millisecond, time.Second))
 }
 
 // formatOneUnit formats d in a single unit, rounding down: "26 s", "14 min", "36 h", "3 d".
@@ -91,7 +83,7 @@ func dayPrefix(at, now time.Time) string {
 	switch {
 	case isWithinDays(0): // today
 		return ""
-	case isWithinDays(6):
+	case isWithinDays(3): // each weekday occurs once in these seven days
 		return at.Format("Mon ")
 	case at.Year() == now.Year():
 		return at.Format("2 Jan ")

@@ -143,7 +143,7 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 		hits = append(hits, quickSearchHit{Kind: "job", Text: j.Name, Detail: detail, URL: jobURL(j.Name)})
 	}
 	for _, m := range names.Machines {
-		hits = append(hits, quickSearchHit{Kind: "machine", Text: m, URL: buildURL("/ui/machines", "machine", m)})
+		hits = append(hits, quickSearchHit{Kind: "machine", Text: m, URL: machineURL(m)})
 	}
 	for _, job := range names.RemovedJobs {
 		hits = append(hits, quickSearchHit{Kind: "job", Text: job, Detail: "removed", URL: jobURL(job)})

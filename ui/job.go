@@ -2,7 +2,6 @@ package ui
 
 import (
 	"context"
-	"html/template"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +14,7 @@ import (
 // jobData is the template data of a job's page.
 type jobData struct {
 	api.JobDetail
-	Bars          template.HTML // chart of recent and upcoming starts
-	Width         int           // width of that chart, in SVG units
+	Chart         *durationChart // chart of recent and upcoming starts
 	History       []historyRow
 	NextInJobZone string              // next start in the schedule's time zone, if that differs from the user's
 	FailedRun     *api.RunSummary     // the last failed run while the job is failing, or nil
@@ -45,7 +43,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 
 	starts := groupRetries(detail.Starts) // newest first
 	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts), Followers: p.state.DependentJobs(name)}
-	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
+	data.Chart = p.drawDurationChart(&detail, starts)
 	if isLastRunAnOpenFailure(&detail.JobSummary) {
 		data.FailedRun = detail.Last
 		data.omitRepeatedMessage()

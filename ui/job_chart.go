@@ -26,12 +26,20 @@ const (
 // of a new job would be stretched to fill the page.
 const minBarSlots = 40
 
+// durationChart is the template data of the chart of a job's durations.
+type durationChart struct {
+	Bars          template.HTML
+	Width         int
+	LongestMillis int64 // the duration at the top of the scale
+	Ticks         []axisTick
+}
+
 // drawDurationChart draws a bar for each of the job's recent starts, oldest first, followed by its upcoming starts.
 // Successes point up, failures point down, and the height shows the duration.
-func (p *page) drawDurationChart(detail *api.JobDetail, starts []*startWithRetries) (svg template.HTML, width int) {
+func (p *page) drawDurationChart(detail *api.JobDetail, starts []*startWithRetries) *durationChart {
 	barCount := len(starts) + len(detail.Upcoming)
 	if barCount == 0 {
-		return "", 0
+		return nil
 	}
 	longestMillis := max(detail.UsualMillis, 1)
 	for _, s := range starts {
@@ -41,7 +49,18 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []*startWithRetri
 	// Draw the past starts. Unused slots stay empty on the left.
 	var b strings.Builder
 	x := max(minBarSlots-barCount, 0) * barWidth
+	width := x + barCount*barWidth
+	var ticks []axisTick
+	nextTickX := 0
 	for _, s := range slices.Backward(starts) { // starts is sorted newest first
+		at := s.Started
+		if s.Skip != nil {
+			at = s.Skip.First
+		}
+		if x >= nextTickX && (x < width*4/5 || len(ticks) == 0) {
+			ticks = append(ticks, axisTick{formatPercent(float64(x) / float64(width)), p.timeText(at)})
+			nextTickX = x + width/5
+		}
 		if s.Skip != nil {
 			p.drawSkippedBar(&b, x, s)
 		} else {
@@ -71,7 +90,10 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []*startWithRetri
 		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, usualY, nowX)
 	}
 	fmt.Fprintf(&b, `<path class="now" d="M%d 0V160"/>`, nowX)
-	return template.HTML(b.String()), x //nolint:gosec // all text in it is escaped
+	fmt.Fprintf(&b, `<path class="base" d="M0 %dH%d"/>`, barBaseline-maxBarHeight, x) // the top of the scale
+
+	bars := template.HTML(b.String()) //nolint:gosec // all text in it is escaped
+	return &durationChart{Bars: bars, Width: width, LongestMillis: longestMillis, Ticks: ticks}
 }
 
 // drawRunBar draws the bar of a run, as a link to the run's page.

@@ -84,7 +84,7 @@ func (p *page) DurationRangeText(row historyRow) string {
 	}
 	text := formatDurationRange(slices.Min(durations), slices.Max(durations))
 	if longestWait > 0 {
-		text += " after waiting up to " + formatRoughMillis(longestWait)
+		text += " after waiting up to " + formatDuration(longestWait)
 	}
 	return text
 }

@@ -21,8 +21,12 @@ var jobStateFilters = []struct{ state, label string }{
 	{"hand", "Manual only"},
 }
 
-// maxListedJobs is the maximum number of jobs that a list shows. Users find the other jobs by searching.
-const maxListedJobs = 1000
+// A list shows all of its jobs if there are at most maxListedJobs. Users have to search a longer list anyway, so it
+// shows only the first jobsOfLongList.
+const (
+	maxListedJobs  = 1000
+	jobsOfLongList = 300
+)
 
 // jobListData is the template data of the Jobs page.
 type jobListData struct {
@@ -49,7 +53,10 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	shown := firstN(list.Jobs, maxListedJobs)
+	shown := list.Jobs
+	if len(shown) > maxListedJobs {
+		shown = shown[:jobsOfLongList]
+	}
 	data.List = &list
 	data.ShownCount = len(shown)
 	data.Groups = splitIntoGroups(shown)

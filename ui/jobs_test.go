@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"fmt"
 	"net/url"
 	"testing"
 	"time"
@@ -97,4 +98,24 @@ func TestLatestSuccessOnSubset(t *testing.T) {
 	if got := new(page).LatestSuccessOnSubset(job); got == nil || got.Run != "partial" {
 		t.Errorf("got %+v, want the partial run", got)
 	}
+}
+
+func TestJobListIsCompleteOrShort(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	for i := range 1001 {
+		job := fmt.Sprintf("rebuild-the-search-index-%04d", i)
+		if i == 1000 {
+			job = "vacuum"
+		}
+		f.AddJob(job, func(s *saltpeter.JobStatus) { s.Job.Description = "Rebuilds the search index of one customer" })
+		for n := 0; n < 20 && i < 400; n++ { // a history for all jobs makes the fake node slow
+			f.addRun(job, f.ago(time.Duration(20-n)*time.Hour), "ox"[n%2:][:1])
+		}
+	}
+	h := newHandler(t, f)
+
+	if size := len(assertPageContains(t, h, "/ui/jobs", "of 1,001. Search to find the others.")); size > 500_000 {
+		t.Errorf("the list of 1,001 jobs has %d bytes", size)
+	}
+	assertOmits(t, assertPageContains(t, h, "/ui/jobs?q=rebuild-the", "index-0999"), "Search to find the others")
 }

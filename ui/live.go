@@ -139,8 +139,12 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		if err != nil {
 			continue
 		}
+		numbers := newLineNumberer(buildURL("", "machine", machine))
+		if numbers.resumeAt(r.Context(), stored, offset) != nil {
+			continue
+		}
 		s.outputs = append(s.outputs, &streamedMachineOutput{
-			id: id, offset: offset, renderer: ansiRenderer{style: parseTextStyle(style)}, stored: stored,
+			id: id, offset: offset, renderer: ansiRenderer{parseTextStyle(style), numbers}, stored: stored,
 		})
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -20,9 +19,7 @@ type machinesData struct {
 	Filters           []filterLink
 	Shown, Folded     []api.MachineSummary // the visible and the collapsed rows of the list
 	UnresponsiveCount int                  // machines that don't respond, for any reason
-	Selected          *api.MachineSummary
-	Checks            []api.Check // results of diagnosing Selected
-	Diagnosed         bool
+	FailingJobs       map[string]int       // by machine
 }
 
 // maxUnfoldedMachines is the number of machines that the Machines page shows before it collapses the rest.
@@ -39,9 +36,12 @@ var machineStateFilters = []struct{ state, label string }{
 	{"old", "Old wrapper"},
 }
 
-// buildMachinesPage builds the Machines page. For a POST request, it also diagnoses the selected machine.
+// buildMachinesPage builds the Machines page, or the page of the machine that the query names.
 func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
+	if name := query.Get("machine"); name != "" {
+		return buildMachinePage(ctx, p, name)
+	}
 	data := &machinesData{Query: query.Get("q"), State: query.Get("state")}
 	if data.State != "" && !slices.Contains(summary.MachineStates, data.State) {
 		return "", nil, invalidParamError("state", data.State, "one of "+strings.Join(summary.MachineStates, ", "))
@@ -50,24 +50,8 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	if data.MachineList, err = p.state.Machines(ctx, data.Query, data.State, p.Group); err != nil {
 		return "", nil, err
 	}
-
-	if name := query.Get("machine"); name != "" {
-		m, err := p.state.Machine(ctx, name, p.Group)
-		if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-			title := "No machine in the history is named " + abbreviateCommand(name)
-			listLink := filterLink{Label: "All machines", URL: "/ui/machines"}
-			return buildUnknownNamePage(p, title, name, p.state.MachineNames(ctx), listLink, data.MachineURL)
-		}
-		if err != nil {
-			return "", nil, err
-		}
-		data.Selected = &m
-		if p.r.Method == http.MethodPost {
-			if data.Checks, err = p.pageReq.DiagnoseMachine(ctx, name); err != nil {
-				return "", nil, err
-			}
-			data.Diagnosed = true
-		}
+	if data.FailingJobs, err = p.state.FailingJobCounts(ctx, p.Group); err != nil {
+		return "", nil, err
 	}
 
 	// Notable lists the machines that need attention or match the filter. Collapse only an unfiltered list.
@@ -127,17 +111,6 @@ func (m *machinesData) headline() string {
 	default:
 		return "All " + total + " answer"
 	}
-}
-
-// RunsURL returns the URL that lists the selected machine's runs. filters adds query parameters, as alternating names
-// and values.
-func (m *machinesData) RunsURL(filters ...string) string {
-	return buildURL("/ui/runs", append(filters, "machine", m.Selected.Name)...)
-}
-
-// MachineURL returns the URL of this page with the named machine selected.
-func (m *machinesData) MachineURL(name string) string {
-	return buildURL("/ui/machines", "machine", name, "q", m.Query, "state", m.State)
 }
 
 // diagnosticFormHandler returns a handler for forms that test a machine or a notification channel. It responds with a

@@ -202,10 +202,13 @@ func (d maintenanceDraft) previewURL() string {
 		"reason", d.Reason, "edited", edited) + "#begin"
 }
 
-// PreviewFingerprint encodes the form values that affect the preview of a maintenance window. The form submits it in a
-// hidden field, so that the server can detect edits made after the preview.
+// PreviewFingerprint encodes the form values that say what a maintenance window covers, when it begins, and whether it
+// ends. The form submits it in a hidden field, so that the server can detect edits made after the preview.
 func (d maintenanceDraft) PreviewFingerprint() string {
-	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}, "for": {cmp.Or(d.For, "forever")}}
+	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}}
+	if cmp.Or(d.For, "forever") == "forever" {
+		fields.Set("for", "forever")
+	}
 	return fields.Encode()
 }
 

@@ -164,3 +164,11 @@ func TestUpcomingStartsIgnoreMaintenanceThatEndsEarlier(t *testing.T) {
 	f.addMachineWindow("web-*", f.ago(-time.Hour))
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/", `id="next"`), "runs nowhere")
 }
+
+func TestMaintenanceBeginsAfterOnlyItsLengthWasEdited(t *testing.T) {
+	f := newNightlyFleet()
+	previewed := maintenanceDraft{Scope: "job", Name: "poll", For: "2h"}.PreviewFingerprint()
+	post(newHandler(t, f), "/ui/maintenance/begin",
+		url.Values{"scope": {"job"}, "name": {"poll"}, "for": {"1h"}, "reason": {"shorter"}, "previewed": {previewed}})
+	assertPageContains(t, newHandler(t, f), "/ui/maintenance", "shorter", "in 1 h")
+}

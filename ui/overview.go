@@ -65,12 +65,8 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 		periodLink("Since "+formatTime(evening, p.now), "night"),
 		periodLink("7 days", "week"),
 	}
-	data.LastNightURL = buildURL("/ui/runs",
-		"view", "messages",
-		"state", api.StateUnsuccessful,
-		"last_attempts", "true",
-		"active_since", formatTimestamp(api.TimeOf(evening)),
-		"until", formatTimestamp(api.TimeOf(morning)))
+	data.LastNightURL = buildURL("/ui/timeline",
+		"since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
 
 	data.UnlistedJobs = overview.Triage.NewJobs
 	for _, problem := range overview.Triage.Problems {

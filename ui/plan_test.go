@@ -120,13 +120,13 @@ func TestTimelineReportsOmittedRuns(t *testing.T) {
 	f.AddSkips("late", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: midnight, Last: midnight, Count: 1})
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
-		"60 of the 210 jobs"), "Skipped starts")
+		"The chart leaves out 90 jobs"), "Skipped starts")
 	// The script hides every element that has the ID of the connection banner.
 	if n := strings.Count(assertPageContains(t, h, "/ui/timeline?date=2026-11-22"), `id="cut"`); n != 1 {
 		t.Errorf("%d elements have the ID of the connection banner, want 1", n)
 	}
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
-		`210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
+		"The chart leaves out 91 jobs"), "omit", "no start")
 }
 
 func TestMaintenanceFormAcceptsEndTime(t *testing.T) {
@@ -249,7 +249,7 @@ func TestTimelineShowsKilledRuns(t *testing.T) {
 	killed := f.addRun("dump", f.ago(2*time.Hour), "k")
 	f.UpdateRun(killed.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunKilled })
 	assertPageContains(t, newHandler(t, f), "/ui/timeline", "3 starts succeeded", "1 was killed",
-		`aria-label="dump: 1 ok, 1 killed"`)
+		`<a href="/ui/runs/`+killed.ID+`" class="killed"`)
 }
 
 func TestTimelineDoesNotCountUnfinishedRunsAsSucceeded(t *testing.T) {
@@ -263,6 +263,5 @@ func TestLongTimelineIsLabeledWithDates(t *testing.T) {
 	f.addFailedRun("dump", time.Hour, "x", "no such table")
 	page := assertPageContains(t, newHandler(t, f),
 		"/ui/timeline?since=2026-10-25T00:00:00Z&until=2026-11-24T00:00:00Z")
-	assertInOrder(t, page, "<b>25\u00a0Oct</b>", "<b>31\u00a0Oct</b>", "<b>18\u00a0Nov</b>")
-	assertOmits(t, page, "<b>Mon</b>")
+	assertInOrder(t, page, ">25 Oct</text>", ">2 Nov</text>", ">18 Nov</text>")
 }

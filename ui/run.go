@@ -21,6 +21,7 @@ type runData struct {
 	Sections    []outcomeSection
 	SaltStates  saltStateList
 	Selected    *machinePanel // the machine whose output is shown
+	Rollout     *rolloutChart // nil unless the run has batches
 	Failed      int           // number of failed machines
 	Killed      int           // number of killed machines
 	Ignored     int           // number of unreachable machines that don't count as failed
@@ -65,6 +66,9 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 		job, _ := p.state.View.Definition(run.Digest) // describeWaitCause accepts nil
 		data.WaitMillis = p.WaitMillis(run.ID)
 		data.WaitCause = describeWaitCause(job)
+		if job != nil && job.Batch.Size > 0 {
+			data.Rollout = p.newRolloutChart(run)
+		}
 	}
 
 	data.SaltStates = p.listSaltStates(ctx, detail.Run.ID)

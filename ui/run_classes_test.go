@@ -94,8 +94,8 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 	}
 	h := newHandler(t, f)
 	assertInOrder(t, assertPageContains(t, h, "/ui/"), `id="skipped"`, ">backup</a> <small>2 starts,", "Ran nowhere")
-	assertInOrder(t, assertPageContains(t, h, "/ui/timeline"), `id="l-backup"`, "Skipped starts", "2 starts: ",
-		"ran nowhere")
+	assertInOrder(t, assertPageContains(t, h, "/ui/timeline"), "Skipped starts", "2 starts: ", "ran nowhere",
+		`id="lanes"`, `class="skip"`)
 	assertPageContains(t, h, "/ui/jobs/backup", `y="76.0" width="16" height="8.0"`)
 
 	for i := range 1501 {
@@ -136,9 +136,13 @@ func TestLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 	h := newHandler(t, f)
 	link := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(
 		assertPageContains(t, h, "/ui/"))
-	body := assertPageContains(t, h, html.UnescapeString(link[1]), "5 runs ended with", "In 5 jobs, on 1 machine.",
-		">long</a>", "no machine matches dbb-*", "no connection to the master", "disk full", "killed by mira")
-	assertOmits(t, body, ">blocked</a>", ">retried</a>", "0 machines")
+	body := assertPageContains(t, h, html.UnescapeString(link[1]), "4 starts failed, and 1 was skipped", "1 was killed")
+	failures, rest, _ := strings.Cut(body, `id="retried"`)
+	assertInOrder(t, rest, ">retried</a>", "Skipped starts", ">blocked</a>")
+	for _, want := range []string{">long</a>", "no machine matches dbb-*", "no connection to the master", "disk full"} {
+		assertInOrder(t, failures, "Failed starts", want)
+	}
+	assertOmits(t, failures, ">blocked</a>", ">retried</a>", "0 machines")
 }
 
 func TestPagesCountSkippedMachines(t *testing.T) {

@@ -43,6 +43,9 @@ func (r *runData) describeState() string {
 	// The run has launched machines. Bad news comes first.
 	case run.State == "killed":
 		return r.describeKill()
+	case r.examples.stoppedCount > 0 && r.examples.stoppedCount >= r.Failed:
+		return "was stopped by maintenance; " + formatNumber(run.Counts["ok"]) + " of " +
+			formatCount(run.Counts["total"], "machine is", "machines are") + " done"
 	case r.Failed > 0 && r.Unfinished > 0:
 		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " not finished"
 	case r.Failed > 0 || run.State == "failed":
@@ -134,6 +137,8 @@ type headlineMachineNames struct {
 	failed string // a machine that failed, other than by not starting
 	// canceledCount is the number of machines that never started because the run was stopped.
 	canceledCount int
+	// stoppedCount is the number of machines that failed only because maintenance stopped the rollout.
+	stoppedCount int
 }
 
 // findHeadlineMachineNames picks the machines to name as examples in the run's headline. It ignores the page's filters.
@@ -148,7 +153,8 @@ func findHeadlineMachineNames(v summary.View, r *saltpeter.Run) (examples headli
 		return true
 	})
 
-	if r.Counts[saltpeter.NotStarted] == 0 {
+	isStoppedRollout := r.EndReason == saltpeter.ReasonRolloutStopped
+	if r.Counts[saltpeter.NotStarted] == 0 && !isStoppedRollout {
 		return examples
 	}
 	// Only the details of a machine say why it was not started. They are slower to read than the outcomes.
@@ -156,6 +162,9 @@ func findHeadlineMachineNames(v summary.View, r *saltpeter.Run) (examples headli
 	v.TargetsOf(r.Num, firstTarget, func(t saltpeter.Target) bool {
 		if failure.WasCanceledBeforeStart(&t) {
 			examples.canceledCount++
+		}
+		if isStoppedRollout && (failure.WasCanceledBeforeStart(&t) || t.EndReason == saltpeter.ReasonRolloutStopped) {
+			examples.stoppedCount++
 		}
 		return true
 	})

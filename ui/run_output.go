@@ -1,20 +1,19 @@
 package ui
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"html/template"
-	"io"
+	"strconv"
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// A run's page has a panel that shows one selected machine and its output. Output can be large, so the panel shows only
-// its last part, with a link to the part before. While the command runs, the browser appends new output (live.go).
+// A run's page has a panel that shows one selected machine and its output. The panel shows a window of it: the end, or
+// a line that the user has asked for. While the command runs, the browser appends new output (live.go).
 
 // maxOutputChunk is the maximum number of bytes of command output in a rendered page, and in each live update.
 const maxOutputChunk = 64 << 10
@@ -22,12 +21,19 @@ const maxOutputChunk = 64 << 10
 // machinePanel is the template data for the selected machine of a run, including its output.
 type machinePanel struct {
 	api.Machine
-	Run        string
-	Output     *renderedOutput
-	RawURL     string        // serves the complete output
-	EarlierURL string        // page with the preceding part of the output
-	Dropped    bool          // the run's output was deleted
-	NewLines   *api.NewLines // for a failed machine, the lines that its last success didn't print
+	Run      string
+	Output   *renderedOutput
+	RawURL   string        // serves the complete output
+	Dropped  bool          // the run's output was deleted
+	NewLines *api.NewLines // for a failed machine, the lines that its last success didn't print
+
+	EarlierURL, LaterURL string // the neighboring windows
+
+	// Seeks is true if the user asks for a line, or for the text in Search. If HasHit is true, Line is its number.
+	Seeks, HasHit bool
+	Search        string
+	Line          int64
+	NextHitURL    string
 
 	NotRestored bool // the output is gone because the run was restored from a backup that lacked it
 }
@@ -42,16 +48,6 @@ func (m *machinePanel) IsOutputMissing() bool {
 func (m *machinePanel) IsAllOutputNew() bool {
 	lineCount := strings.Count(strings.TrimSpace(string(m.Output.HTML)), "\n") + 1
 	return m.Output.From == 0 && m.Output.Next == m.Output.Size && m.NewLines.Total == lineCount
-}
-
-// renderedOutput is a part of a machine's output, rendered as HTML.
-type renderedOutput struct {
-	HTML              template.HTML
-	From, Next        int64  // offsets of this part's first byte, and of the byte after its last
-	Size              int64  // size of the whole output, in bytes
-	Style             string // encoded text style at offset Next
-	Final             bool   // no more output will be appended to this part
-	UnavailableReason string // set if the output can't be read
 }
 
 // selectMachine sets data.Selected to the machine that the user requested. If requested is empty, it selects the
@@ -112,59 +108,71 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 		return panel, nil
 	}
 
-	// The parameter "before" pages back through a long output. Without a valid offset, the panel shows the end.
-	var before int64
-	if text := p.r.URL.Query().Get("before"); text != "" {
-		if _, err := fmt.Sscanf(text, "%d", &before); err != nil {
-			before = 0
+	err = p.renderPanelOutput(ctx, panel, newOutputSnapshot(stored))
+	return panel, err
+}
+
+// renderPanelOutput chooses and renders the panel's window. The parameters "before" and "after" are offsets, and page
+// through the output. Otherwise the window shows the first hit at or after "line", or else the end.
+func (p *page) renderPanelOutput(ctx context.Context, panel *machinePanel, stored summary.Output) (err error) {
+	query := p.r.URL.Query()
+	name := panel.Machine.Machine
+	panelURL := func(params ...string) string {
+		params = append(params, "machine", name, "q", query.Get("q"), "find", query.Get("find"))
+		return buildURL(runURL(panel.Run), append(params, "regexp", query.Get("regexp"))...)
+	}
+	numbers := newLineNumberer(buildURL("", "machine", name))
+	panel.Search = query.Get("find")
+	if !strings.Contains(name, query.Get("q")) { // otherwise the user has asked for a machine
+		panel.Search = cmp.Or(panel.Search, query.Get("q"))
+	}
+	const ignoreCase = true
+	numbers.pattern, _ = grep.Compile(panel.Search, query.Get("regexp") != "", ignoreCase) // nil without a search
+
+	before, after := p.numberParam("before"), p.numberParam("after")
+	panel.Line = p.numberParam("line")
+	panel.Seeks = before == 0 && after == 0 && (panel.Line > 0 || numbers.pattern != nil)
+	var hit grep.Position
+	if panel.Seeks {
+		if hit, panel.HasHit, err = grep.FindLine(ctx, stored, grep.Start, panel.Line, numbers.pattern); err != nil {
+			return err
 		}
 	}
-	panel.Output, err = renderOutputTail(stored, before)
+
+	switch {
+	case panel.HasHit:
+		panel.Line, numbers.hit = hit.Line, hit.Line
+		panel.Output, err = renderAround(stored, hit, numbers)
+	case after > 0 && after < stored.Size():
+		panel.Output, err = renderFrom(ctx, stored, after, numbers)
+	default:
+		end := min(cmp.Or(before, stored.Size()), stored.Size())
+		panel.Output, err = panelWindow.renderEnd(ctx, stored, end, numbers)
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if panel.Output.From > 0 {
-		panel.EarlierURL = buildURL(runURL(run), "machine", name, "before", fmt.Sprint(panel.Output.From)) + "#panel"
+		panel.EarlierURL = panelURL("before", fmt.Sprint(panel.Output.From)) + "#panel"
 	}
-	return panel, nil
-}
+	if panel.Output.Final && panel.Output.Next < panel.Output.Size {
+		panel.LaterURL = panelURL("after", fmt.Sprint(panel.Output.Next)) + "#panel"
+	}
 
-// renderOutputTail renders the last maxOutputChunk bytes of a machine's output as HTML. To render an earlier part, set
-// endOffset to the offset at which that part ends. An endOffset of 0 means the end of the output.
-func renderOutputTail(stored summary.Output, endOffset int64) (*renderedOutput, error) {
-	final := stored.Final()
-	size := stored.Size()
-	end := size
-	if endOffset > 0 && endOffset < size {
-		end = endOffset
-		final = true // the browser must not append new output to an earlier part
-	}
-	from := max(end-maxOutputChunk, 0)
-	text := make([]byte, end-from)
-	n, err := stored.ReadAt(text, from)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read output: %w", err)
-	}
-	text = text[:n]
-
-	// The text may begin in the middle of a line. Skip that line, unless it is the only one.
-	if from > 0 {
-		_, rest, _ := bytes.Cut(text, []byte("\n"))
-		if len(rest) > 0 {
-			from += int64(len(text) - len(rest))
-			text = rest
+	if panel.HasHit && numbers.pattern != nil {
+		next, found, err := grep.FindLine(ctx, stored, hit, hit.Line+1, numbers.pattern)
+		if found {
+			panel.NextHitURL = panelURL("line", fmt.Sprint(next.Line)) + "#hit"
 		}
+		return err
 	}
-
-	var b bytes.Buffer
-	var renderer ansiRenderer
-	consumed := renderer.renderWithGaps(&b, text, from, stored.Gaps(), final)
-	return &renderedOutput{
-		HTML:  template.HTML(b.String()), //nolint:gosec // the renderer escapes the output
-		From:  from,
-		Next:  from + int64(consumed),
-		Size:  size,
-		Style: renderer.style.String(),
-		Final: final,
-	}, nil
+	return nil
 }
+
+// numberParam returns a query parameter as a number, or 0 if it is not a positive one.
+func (p *page) numberParam(name string) int64 {
+	n, _ := strconv.ParseInt(p.r.URL.Query().Get(name), 10, 64)
+	return max(n, 0)
+}
+
+func machineOutputURL(run, machine string) string { return buildURL(runURL(run), "machine", machine) }

@@ -44,6 +44,7 @@ type runListData struct {
 	Headline               string
 	Since, Until           string // values of the form's time fields
 	PeriodLinks, ViewLinks []filterLink
+	ResultLinks            []filterLink
 	Menus                  []selectMenu
 	Running                []api.Run // unfinished runs, longest-running first
 	HasMoreRunning         bool

@@ -92,6 +92,7 @@ func (r *runListData) buildFilterControls(view string) {
 	// The choices of all links and menus are given in pairs: a label, and then the value of the query parameter.
 	r.PeriodLinks = openEnded.filterLinks("since", currentPeriod, "24 hours", "24h", "7 days", "7d", "All", "")
 
+	r.ResultLinks = r.filterLinks("state", r.Get("state"), "Any", "", "Failed", api.StateUnsuccessful)
 	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")
 	r.Menus = []selectMenu{
 		r.newMenu("Run", "state",

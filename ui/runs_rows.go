@@ -2,7 +2,9 @@ package ui
 
 import (
 	"html/template"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
@@ -19,7 +21,15 @@ func (r *runListData) RunURL(f api.FoundRun) string {
 	} else if f.Run.Machine != nil {
 		machine = f.Run.Machine.Machine
 	}
-	return buildURL(runURL(f.Run.ID), "machine", machine)
+	return r.OutputURL(f.Run.ID, machine)
+}
+
+// OutputURL returns the URL of a machine's output in a run. It leads to the first line that matches the search.
+func (r *runListData) OutputURL(run, machine string) string {
+	if !r.HasAny("q") {
+		return machineOutputURL(run, machine)
+	}
+	return buildURL(runURL(run), "machine", machine, "find", r.Get("q"), "regexp", r.Get("regexp")) + "#hit"
 }
 
 // MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines". It omits the verb
@@ -93,4 +103,13 @@ func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 		}
 	}
 	return longest
+}
+
+// joinParameters lists parameters as NAME=VALUE.
+func joinParameters(parameters map[string]string) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		pairs = append(pairs, name+"="+parameters[name])
+	}
+	return strings.Join(pairs, " ")
 }

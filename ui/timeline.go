@@ -25,9 +25,7 @@ type timelineData struct {
 	Headline     string
 	Query        string
 	Date         string // value of the date input
-	Lanes        []timelineLane
-	Hours        []axisLabel
-	NowX         int // position of the current time; -1 if it is outside the period
+	Chart        *timeChart
 	Filters      []filterLink
 	Show         string // value of the "show" parameter
 	Since, Until string // values of the "since" and "until" parameters
@@ -57,7 +55,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	}
 	filter := summary.JobFilter{Query: query.Get("q"), Group: p.Group}
 	lastInstant := to.Add(-time.Millisecond) // the period doesn't include its end
-	timeline, err := p.state.Timeline(ctx, from, lastInstant, filter)
+	timeline, err := p.state.TimelineOfAllJobs(ctx, from, lastInstant, filter, maxChartRows)
 	if err != nil {
 		return "", nil, err
 	}
@@ -69,7 +67,6 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		Show:     query.Get("show"),
 		Since:    query.Get("since"),
 		Until:    query.Get("until"),
-		NowX:     -1,
 		Filters:  links,
 	}
 	runsURL := func(state string) string {
@@ -92,14 +89,11 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 
-	axis := timeAxis{from.UnixMilli(), to.UnixMilli()}
-	if p.now.After(from) && p.now.Before(to) {
-		data.NowX = axis.position(api.TimeOf(p.now))
+	var rows []chartRow
+	for i := range timeline.Lanes {
+		rows = append(rows, timelineRow(&timeline.Lanes[i]))
 	}
-	for _, l := range timeline.Lanes {
-		data.Lanes = append(data.Lanes, axis.drawLane(&l))
-	}
-	data.Hours = p.axisLabels(from, to)
+	data.Chart = p.newTimeChart(api.TimeOf(from), api.TimeOf(to), rows, p.describeJobBar)
 
 	data.Headline = p.timelineHeadline(from, to, periodKind, &timeline)
 	endsBeforeHistory := timeline.HistoryFrom >= api.TimeOf(to)
@@ -108,6 +102,29 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	}
 	p.Title = data.Headline
 	return "timeline", data, nil
+}
+
+func timelineRow(lane *api.Lane) chartRow {
+	row := chartRow{Name: lane.Job, URL: jobURL(lane.Job)}
+	for kind, spans := range map[barKind][]api.Span{
+		barMaintenance: lane.Off, barPlanned: lane.Planned, barOK: lane.OK, barRunning: lane.Running,
+		barSkipped: lane.Skipped, barKilled: lane.Killed, barFailed: lane.Failed,
+	} {
+		for _, span := range spans {
+			bar := chartBar{barKind: kind, from: span.From, to: span.To, count: span.N}
+			if span.Run != "" {
+				bar.URL = runURL(span.Run)
+			}
+			if kind == barPlanned {
+				bar.to += api.Time(lane.UsualMillis)
+			}
+			row.Bars = append(row.Bars, bar)
+			if end := span.From + api.Time(lane.UsualMillis); kind == barRunning && end > span.To {
+				row.Bars = append(row.Bars, chartBar{barKind: barPlanned, from: span.To, to: end, URL: bar.URL})
+			}
+		}
+	}
+	return row
 }
 
 // timelinePeriodLinks returns the links that switch the Timeline page to the last 24 hours, last night or the last 7
@@ -178,11 +195,16 @@ func (p *page) timelineHeadline(from, to time.Time, periodKind string, t *api.Ti
 	case periodRange:
 		prefix = "From " + p.TimeRange(api.TimeOf(from), api.TimeOf(to)) + ", "
 	}
-	if timelineRunCount(t) == 0 {
+	if timelineRunCount(t)+t.Skipped == 0 {
 		return prefix + "nothing ran"
 	}
 	failed, retrying := t.Starts[api.ClassFailed], t.Starts[api.ClassRetrying]
 	switch {
+	case failed > 0 && t.Skipped > 0:
+		return prefix + formatCount(failed, "start failed", "starts failed") + ", and " +
+			formatCount(t.Skipped, "was", "were") + " skipped"
+	case t.Skipped > 0 && retrying == 0:
+		return prefix + formatCount(t.Skipped, "start was", "starts were") + " skipped, and none failed"
 	case failed > 0:
 		return prefix + formatCount(failed, "start failed", "starts failed")
 	case retrying > 0:
@@ -196,10 +218,9 @@ func (p *page) timelineHeadline(from, to time.Time, periodKind string, t *api.Ti
 // not fail.
 func timelineRunCount(t *api.Timeline) int { return t.OK + t.Failed }
 
-// ListedHealthyJobs returns up to maxListedJobs of the jobs that had neither a failed run nor a skipped start.
-func (t *timelineData) ListedHealthyJobs() []string {
-	healthyJobs := t.Calm
-	return firstN(healthyJobs, maxListedJobs)
+// UnchartedJobCount returns the number of jobs that start in the period, but have no row.
+func (t *timelineData) UnchartedJobCount() int {
+	return t.Troubled + len(t.Calm) + t.Later - len(t.Lanes)
 }
 
 // JobsNotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,6 +18,8 @@ type upcomingRunsData struct {
 	Headline, Query, Date string
 	From, To              string // as the user typed them
 	Hours                 []hourOfUpcomingRuns
+	Chart                 *timeChart
+	IsChartCut            bool // the chart leaves out starts that aren't frequent
 	// A collision is a predicted conflict between runs. BlockingCollisions cause a start to be skipped or delayed.
 	// MachineCollisions are between jobs that merely run on one machine at the same time.
 	BlockingCollisions, MachineCollisions []api.Collision
@@ -28,7 +31,6 @@ type upcomingRunsData struct {
 type hourOfUpcomingRuns struct {
 	api.PlanHour
 	Label, URL   string
-	BarPercent   int // number of starts, as a percentage of the busiest hour
 	HasCollision bool
 	IsOpen       bool
 	// OpenKey is the value of the "hour" parameter that expands this hour. It is empty if all hours are expanded.
@@ -106,6 +108,8 @@ func (p *page) buildUpcomingRunsPage(
 	}
 	data.Plan = plan
 	data.Hours = p.upcomingHours(plan.Hours, data.Query)
+	rows, isCut := upcomingRows(plan.Hours)
+	data.Chart, data.IsChartCut = p.newTimeChart(plan.From, plan.To, rows, p.describeJobBar), isCut
 	for _, c := range plan.Collisions {
 		if c.Kind == api.CollisionMachine {
 			data.MachineCollisions = append(data.MachineCollisions, c)
@@ -136,12 +140,45 @@ func (p *page) buildUpcomingRunsPage(
 	return "tonight", data, nil
 }
 
+// upcomingRows returns the chart's rows in the order of their first starts. If there are too many, it prefers jobs with
+// long runs.
+func upcomingRows(hours []api.PlanHour) (rows []chartRow, isCut bool) {
+	rowByJob := map[string]int{}
+	longest := map[string]int64{}
+	for i, hour := range hours {
+		starts := hour.Listed
+		if i == 0 {
+			starts = slices.Concat(hour.Earlier, starts)
+			isCut = hour.Still > len(hour.Earlier)
+		}
+		isCut = isCut || len(hour.Listed) < hour.Starts+hour.Skipped
+		for _, start := range starts {
+			if _, ok := rowByJob[start.Job]; !ok {
+				rowByJob[start.Job] = len(rows)
+				rows = append(rows, chartRow{Name: start.Job, URL: jobURL(start.Job)})
+			}
+			bar := chartBar{barKind: barPlanned, from: start.At, to: start.At + api.Time(start.UsualMillis), count: 1}
+			if start.Skipped != "" {
+				bar.barKind, bar.to = barSkipped, start.At
+			}
+			row := &rows[rowByJob[start.Job]]
+			row.Bars = append(row.Bars, bar)
+			longest[start.Job] = max(longest[start.Job], start.UsualMillis)
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b chartRow) int { return cmp.Compare(longest[b.Name], longest[a.Name]) })
+	rows = firstN(rows, maxChartRows)
+	slices.SortFunc(rows, func(a, b chartRow) int { return rowByJob[a.Name] - rowByJob[b.Name] })
+	return rows, isCut || len(rows) < len(rowByJob)
+}
+
+// maxListedStarts keeps a page with several hours small. Each hour has a page of its own.
+const maxListedStarts = 700
+
 // upcomingHours returns a section of the Tonight page for each hour in which jobs are due.
 func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hourOfUpcomingRuns) {
-	mostStarts := 1
 	listedStarts := 0
 	for _, h := range planned {
-		mostStarts = max(mostStarts, h.Starts)
 		listedStarts += len(h.Listed) // in a busy period, only some of the starts are listed
 	}
 	expandAll := listedStarts <= maxUnfoldedStarts || len(planned) == 1
@@ -159,9 +196,11 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 			PlanHour:     h,
 			Label:        formatTime(begin, p.now),
 			URL:          hourURL,
-			BarPercent:   (100*h.Starts + mostStarts - 1) / mostStarts, // rounded up
 			HasCollision: slices.ContainsFunc(h.Listed, func(s api.PlannedStart) bool { return s.Collides }),
 			IsOpen:       expandAll,
+		}
+		if len(planned) > 1 && listedStarts > maxListedStarts {
+			hour.Listed = firstN(h.Listed, max(len(h.Listed)*maxListedStarts/listedStarts, 10))
 		}
 		if !expandAll {
 			hour.OpenKey = formatTimestamp(h.From)

@@ -62,6 +62,7 @@ func (u *UI) routePages(next http.Handler) http.Handler {
 		mux.Handle(pattern, u.cachedPageHandler(build))
 	}
 	mux.Handle("GET /ui/runs", u.uncachedPageHandler(buildRunListPage))
+	mux.Handle("GET /ui/runs/{run}/output", u.uncachedPageHandler(buildAllOutputPage))
 	mux.Handle("GET /ui/activity", u.uncachedPageHandler(buildActivityPage))
 
 	// Static files and live updates.

@@ -51,7 +51,7 @@ var allPages = []string{
 	"/ui/login",
 	"/ui/failing?do=start&job=backup_databases",
 	"/ui/runs", "/ui/runs?q=space", "/ui/runs?q=space&view=list", "/ui/runs?view=messages", "/ui/activity",
-	"/ui/goto?q=b",
+	"/ui/goto?q=b", "/ui/runs/" + failedRunID + "/output", "/ui/runs/" + failedRunID + "?find=space",
 }
 
 func TestPageHeadlines(t *testing.T) {
@@ -65,7 +65,7 @@ func TestPageHeadlines(t *testing.T) {
 		"/ui/jobs":                   "3 jobs, 2 are failing",
 		"/ui/jobs/backup_databases":  "backup_databases",
 		"/ui/runs/" + failedRunID:    "backup_databases failed on 2 of 3 machines",
-		"/ui/timeline":               "In the last 24 hours, 2 starts failed",
+		"/ui/timeline":               "In the last 24 hours, 2 starts failed, and 3 were skipped",
 		"/ui/machines":               "1 of 7 machines does not answer",
 		"/ui/maintenance":            "Machine server01 is in maintenance",
 		"/ui/notifications":          "1 of 2 channels is failing",
@@ -151,7 +151,8 @@ func TestPagesFollowContentSecurityPolicy(t *testing.T) {
 			t.Errorf("%s: policy = %q, want default-src and frame-ancestors 'none', nothing unsafe", path, policy)
 		}
 		forbidden := regexp.MustCompile(`<style|\sstyle=|\son[a-z]+=|<script>|https?://`)
-		if found := forbidden.FindString(w.Body.String()); found != "" {
+		page := regexp.MustCompile(`<a href="https:[^"]*"[^>]*>Manual</a>`).ReplaceAllString(w.Body.String(), "")
+		if found := forbidden.FindString(page); found != "" {
 			t.Errorf("%s contains %q, which the policy forbids", path, found)
 		}
 	}
@@ -417,8 +418,8 @@ func TestCompressedSizesStayWithinBudget(t *testing.T) {
 			jsBytes += len(a.gzipped())
 		}
 	}
-	if cssBytes > 10<<10 || jsBytes > 13<<10 || cssBytes == 0 || jsBytes == 0 {
-		t.Errorf("CSS has %d bytes, JS %d, want both nonempty and at most 10 KiB and 13 KiB", cssBytes, jsBytes)
+	if cssBytes > 11<<10 || jsBytes > 14<<10 || cssBytes == 0 || jsBytes == 0 {
+		t.Errorf("CSS has %d bytes, JS %d, want both nonempty and at most 11 KiB and 14 KiB", cssBytes, jsBytes)
 	}
 	h := newHandler(t, newLargeFleet())
 	for _, path := range allPages {

@@ -64,6 +64,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	p.summarizer = p.c.summarizerFor(view)
 	p.summarizer.Stale = stale
 	p.summarizer.IgnoreLeftOut = true // don't blame machines that a stopped run never reached
+	p.summarizer.IgnoreCase = true
 	p.summarizer.RankingTimeout = pageRankingTimeout
 	return p.summarizer, nil
 }

@@ -21,7 +21,10 @@ func (c *apiCall) getJobsOverview() error {
 }
 
 func (c *apiCall) getJobSummaries() error {
-	filter := summary.JobFilter{Query: c.params["q"], State: c.params["state"], Group: c.params["group"]}
+	filter := summary.JobFilter{
+		Query: c.params["q"], State: c.params["state"], Group: c.params["group"],
+		Machines: summary.SplitNames(c.params["machine"]),
+	}
 	if filter.State != "" && !slices.Contains(summary.JobStates, filter.State) {
 		return invalidParamError("state", filter.State, "one of "+strings.Join(summary.JobStates, ", "))
 	}

@@ -15,6 +15,8 @@ type JobFilter struct {
 	Query string
 	State string // one of JobStates
 	Group string
+	// Machines has names or patterns. Unless it is empty, the job must run on one of them.
+	Machines []string
 }
 
 // JobStates lists the valid values of [JobFilter.State]. "hand" selects jobs that only start manually, and "slower"
@@ -32,11 +34,13 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 
 	// Select the jobs. The counts ignore filter.State, so that they show how many jobs each state would select.
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
+	machines := s.machinesNamed(ctx, filter.Machines)
 	slowdowns := s.findSlowerJobs(all.byName)
 	selected := make([]*jobWithHistory, 0, len(all.byGroup))
 	for _, j := range all.byGroup {
 		matchesGroup := filter.Group == "" || j.Job.Group == filter.Group
-		if !matchesGroup || !matchesQuery(j) {
+		matchesMachines := len(filter.Machines) == 0 || machines.isUsedByJob(&j.JobStatus)
+		if !matchesGroup || !matchesMachines || !matchesQuery(j) {
 			continue
 		}
 		states := s.jobStateLabels(j)

@@ -45,6 +45,23 @@ func (s *machineSet) add(name string) {
 	}
 }
 
+// machinesNamed returns the machines with the given names. A pattern stands for the known machines that it matches.
+func (s *Summarizer) machinesNamed(ctx context.Context, names []string) *machineSet {
+	set := s.newMachineSet()
+	for _, name := range names {
+		if !saltpeter.IsPattern(name) {
+			set.add(name)
+			continue
+		}
+		for _, known := range s.MachineNames(ctx) {
+			if saltpeter.MatchPattern(name, known) {
+				set.add(known)
+			}
+		}
+	}
+	return set
+}
+
 // literalTargets returns the job's targets if they are machine names: a list, or a glob without wildcards. Otherwise
 // it returns nil.
 func literalTargets(j *saltpeter.Job) []string {

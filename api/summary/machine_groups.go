@@ -2,6 +2,7 @@ package summary
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
 // A run may have thousands of machines, but usually only a few different results. This file groups the machines that
@@ -30,10 +32,12 @@ type machineGrouper struct {
 	compareRunning bool // true if few enough machines are running to group them by output
 	outputDropped  bool // true if the run's output was deleted
 	appliesStates  bool // true if the run applies Salt states
+	ignoreCase     bool // when searching output
 	groups         map[machineGroupKey]*machineGroup
 	order          []machineGroupKey  // the keys of the groups to report
 	unread         int                // number of outputs that could not be read in time
 	message        failure.ParsedLine // the current machine's message; reused to avoid allocations
+	pattern        *grep.Pattern      // the compiled query, once it is needed
 }
 
 // machineGroup collects the machines of a run that have the same result and similar output. Unlike the
@@ -120,8 +124,25 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadlin
 	if g.isOutputMissing(t) {
 		return false
 	}
-	found, wasRead := g.lastLines.outputContains(t, query, deadline)
-	if !wasRead {
+	if g.pattern == nil {
+		const isRegexp = false
+		g.pattern, _ = grep.Compile(query, isRegexp, g.ignoreCase) // a text that no line can have matches nothing
+	}
+	if t.Stored == 0 || g.pattern == nil {
+		return false
+	}
+
+	ctx, cancel := context.WithDeadline(g.lastLines.ctx, deadline)
+	defer cancel()
+	output, err := Output(nil), ctx.Err()
+	if err == nil {
+		output, err = g.lastLines.service.Node.Output(ctx, t.Ref)
+	}
+	found := false
+	if err == nil {
+		_, found, err = grep.FindLine(ctx, output, grep.Start, 1, g.pattern)
+	}
+	if err != nil {
 		g.unread++
 	}
 	return found

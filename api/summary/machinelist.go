@@ -58,10 +58,14 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		CutAt:   ranking.cutAt,
 	}
 
+	failingJobs, err := s.FailingJobCounts(ctx, group)
+	if err != nil {
+		return out, err
+	}
 	nodeVersion := s.service.Node.Status(ctx).Version
 	rebooting := s.rebootingMachines()
 	var notable []*api.MachineSummary // the machines to describe in full
-	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
+	err = s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
 		}
@@ -87,7 +91,8 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		}
 
 		// A machine that needs no attention is only listed by name, unless the caller filters by state.
-		isFine := machine.State == machineResponding && machine.Failed7d <= 0 && !machine.Old
+		hasFailures := machine.Failed7d > 0 || failingJobs[m.Name] > 0
+		isFine := machine.State == machineResponding && !hasFailures && !machine.Old
 		if isFine && state == "" {
 			out.Fine = append(out.Fine, m.Name)
 			return

@@ -19,7 +19,7 @@ const (
 	// are still running, their output is not compared.
 	maxRunningToCompare = 50
 	// runSearchTimeout is how long a request for a run's details may search the output of the run's machines.
-	runSearchTimeout = 250 * time.Millisecond
+	runSearchTimeout = 2 * time.Second
 )
 
 // Run returns a run with its machines grouped by result. If query is not empty, the groups include only machines whose
@@ -73,6 +73,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
 		appliesStates:  appliesSaltStates(r),
+		ignoreCase:     s.IgnoreCase,
 		groups:         map[machineGroupKey]*machineGroup{},
 	}
 	grouper.addRun(s.View, r, query)
@@ -111,6 +112,7 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 	grouper := machineGrouper{
 		lastLines:     &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: deadline},
 		outputDropped: r.OutputDropped,
+		ignoreCase:    s.IgnoreCase,
 		groups:        map[machineGroupKey]*machineGroup{},
 	}
 	s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {

@@ -84,6 +84,8 @@ type Summarizer struct {
 	// does not count as failed when its run was stopped before the command started there. The web pages set it, because
 	// they show which machines are at fault. The API doesn't.
 	IgnoreLeftOut bool
+	// IgnoreCase makes [Summarizer.Run] search output in any case of letters, as the web pages do.
+	IgnoreCase bool
 	// RankingTimeout limits how long the same two methods read large runs from disk. This matters soon after a node has
 	// started, while its caches are empty. If time runs out, only the newer failures are counted. Zero means no limit.
 	RankingTimeout time.Duration

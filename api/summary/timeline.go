@@ -36,6 +36,56 @@ const (
 
 // Timeline summarizes the past and planned starts in a period, for the jobs that match the filter.
 func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter JobFilter) (api.Timeline, error) {
+	return s.timeline(ctx, from, to, filter, func(all, withProblems []*timelineJobHistory) []*timelineJobHistory {
+		return selectLaneHistories(all, withProblems, filter)
+	})
+}
+
+// TimelineOfAllJobs is like [Summarizer.Timeline], but gives a lane to each job that starts in the period. Failing
+// jobs come first, and frequent ones last. If there are more than limit, it prefers jobs with long runs.
+func (s *Summarizer) TimelineOfAllJobs(
+	ctx context.Context, from, to time.Time, filter JobFilter, limit int,
+) (api.Timeline, error) {
+	return s.timeline(ctx, from, to, filter, func(all, withProblems []*timelineJobHistory) []*timelineJobHistory {
+		type candidate struct {
+			*timelineJobHistory
+			frequency int // 1 if the job runs more often than hourly
+			first     api.Time
+		}
+		isFailing := func(h *timelineJobHistory) bool { return len(h.spans.failed)+len(h.spans.killed) > 0 }
+		var others []candidate
+		for _, h := range all {
+			first := h.nextStart
+			for _, spans := range [][]api.Span{h.spans.running, h.spans.ok} {
+				if len(spans) > 0 {
+					first = spans[len(spans)-1].From
+				}
+			}
+			if !isFailing(h) && (h.runCount > 0 || h.startsLater || h.lastProblem != 0) {
+				others = append(others, candidate{h, min(h.runCount/int(to.Sub(from).Hours()+2), 1), first})
+			}
+		}
+		slices.SortStableFunc(others, func(a, b candidate) int {
+			return cmp.Or(a.frequency-b.frequency, cmp.Compare(b.history.Expected, a.history.Expected))
+		})
+		selected := slices.DeleteFunc(slices.Clone(withProblems),
+			func(h *timelineJobHistory) bool { return !isFailing(h) })
+		selected = firstN(selected, limit)
+		others = firstN(others, limit-len(selected))
+		slices.SortStableFunc(others, func(a, b candidate) int {
+			return cmp.Or(a.frequency-b.frequency, cmp.Compare(a.first, b.first))
+		})
+		for _, c := range others {
+			selected = append(selected, c.timelineJobHistory)
+		}
+		return selected
+	})
+}
+
+func (s *Summarizer) timeline(
+	ctx context.Context, from, to time.Time, filter JobFilter,
+	selectLanes func(all, withProblems []*timelineJobHistory) []*timelineJobHistory,
+) (api.Timeline, error) {
 	out := api.Timeline{
 		Starts: map[string]int{}, Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{},
 	}
@@ -70,7 +120,8 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 			// This is the placeholder job for one-off commands. It has no schedule, so it isn't expected to run.
 		default: // the job has not started in the period so far
 			out.Quiet++
-			if s.hasUpcomingStartBetween(h.jobWithHistory, from, to) {
+			h.startsLater = s.hasUpcomingStartBetween(h.jobWithHistory, from, to)
+			if h.startsLater {
 				out.Later++
 			}
 		}
@@ -81,7 +132,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int {
 		return cmp.Compare(b.lastProblem, a.lastProblem)
 	})
-	for _, h := range selectLaneHistories(histories, withProblems, filter) {
+	for _, h := range selectLanes(histories, withProblems) {
 		out.Lanes = append(out.Lanes, s.buildJobTimeline(h, from, to))
 	}
 

@@ -20,6 +20,7 @@ type timelineJobHistory struct {
 	runCount     int // excludes the runs that skipped all their machines
 	killedCount  int
 	runningCount int
+	startsLater  bool // the job has not run in the period, but will
 	// These list the numbers of the failed runs, newest first. failedStarts has those that are last attempts.
 	failedStarts, retriedRuns []uint64
 	// starts counts the last attempts, by [api.Run.Class].
@@ -60,7 +61,7 @@ func (s *Summarizer) collectTimelineHistories(
 		if class == saltpeter.ClassSkipped {
 			skippedRuns.add(r)
 		}
-		span := api.Span{From: max(api.Time(index.RunStartMillis(r)), api.TimeOf(from)), N: 1}
+		span := api.Span{From: max(api.Time(index.RunStartMillis(r)), api.TimeOf(from)), N: 1, Run: r.ID}
 		span.To = max(span.From, cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now))) // an unfinished run ends now
 		lane.addOlderRun(r, class, span, mergeDistance)
 		lane.countStart(r, period.wasRetriedInPeriod(r), awaitsRetry(s.View, r))

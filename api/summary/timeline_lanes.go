@@ -25,6 +25,8 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 		Skipped: job.skippedSpans(from, to),
 		Planned: s.upcomingTimelineSpans(job.jobWithHistory, from, to),
 		Off:     s.maintenanceSpans(job.Job, api.TimeOf(from), api.TimeOf(to)),
+
+		UsualMillis: job.history.Expected.Milliseconds(),
 	}
 
 	// The runs were collected newest first, but the API lists them oldest first.

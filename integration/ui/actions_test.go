@@ -117,7 +117,7 @@ func TestActionsWithKeyboard(t *testing.T) {
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/"))
 	page.waitFor("keys work", "!document.getElementById('keys').hidden")
 	page.pressKeys("gj")
-	page.waitForText("h1", "7 jobs")
+	page.waitForText("h1", "12 jobs")
 	page.waitFor("keys work", "!document.getElementById('keys').hidden")
 	page.pressKeys("/")
 	page.pressKeys("patient")

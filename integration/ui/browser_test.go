@@ -259,6 +259,7 @@ func (p *tab) pressKeys(text string) {
 			code = special.code
 			down.Text = special.text
 			down.WindowsVirtualKeyCode = code
+			down.Modifiers = special.modifiers
 		}
 		sendCommand(p, input.DispatchKeyEvent, down)
 		sendCommand(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{
@@ -267,12 +268,41 @@ func (p *tab) pressKeys(text string) {
 	}
 }
 
-// specialKeys maps control characters to the keys that pressKeys sends for them.
+// specialKeys maps control characters and symbols to the keys that pressKeys sends for them.
 var specialKeys = map[rune]struct {
-	name string
-	code int64
-	text string
-}{'\t': {"Tab", 9, ""}, '\r': {"Enter", 13, "\r"}, '\x1b': {"Escape", 27, ""}}
+	name      string
+	code      int64
+	text      string
+	modifiers int64
+}{
+	'\t':   {name: "Tab", code: 9},
+	'⇤':    {name: "Tab", code: 9, modifiers: shiftModifier},
+	'\r':   {name: "Enter", code: 13, text: "\r"},
+	'\x1b': {name: "Escape", code: 27},
+	'←':    {name: "ArrowLeft", code: 37},
+	'→':    {name: "ArrowRight", code: 39},
+	'↓':    {name: "ArrowDown", code: 40},
+}
+
+const shiftModifier = 8
+
+// open loads url, and waits until the page's script has run.
+func (p *tab) open(url string) {
+	p.t.Helper()
+	p.navigate(url)
+	p.waitForScript()
+}
+
+func (p *tab) waitForScript() {
+	p.t.Helper()
+	p.waitFor("the script to run", "document.readyState === 'complete' && !document.getElementById('keys').hidden")
+}
+
+// waitForFocus waits until the element that matches selector has the focus.
+func (p *tab) waitForFocus(selector string) {
+	p.t.Helper()
+	p.waitFor("the focus on "+selector, fmt.Sprintf("document.activeElement.matches(%q)", selector))
+}
 
 // tabTo presses Tab until the element that matches selector has the focus, as a keyboard user would.
 func (p *tab) tabTo(selector string) {

@@ -218,6 +218,7 @@ func takeManualPictures(t *testing.T, d *demo) {
 		shows      []string
 	}{
 		{"run", d.runPath("backup-orders", "failed"), 700, []string{"db-02", "No space left on device"}},
+		{"night", "/ui/timeline?show=night", 900, []string{"backup-warehouse", "rebuild-search-index"}},
 		{"tonight", "/ui/tonight", 900, []string{"backup-storage", "update-synonyms"}},
 		{"overview", "/ui/", 1090, []string{"db-02", "backup-orders", "can lose 1 of 3 nodes"}},
 	} {
@@ -255,6 +256,10 @@ func takePagePictures(t *testing.T, d *demo) {
 		"run-rollout":    d.runPath("deploy-shop", "failed"),
 		"run-states":     d.runPath("highstate", "failed"),
 		"run-running":    d.runPath("migrate-uploads", "running"),
+		"run-reboots":    d.runPath("patch-rest", "ok"),
+		"run-hit":        d.runPath("vacuum-orders", "ok") + "?find=warning",
+		"run-all-output": d.runPath("backup-orders", "failed") + "/output",
+		"night":          "/ui/timeline?show=night",
 		"machine":        "/ui/machines?machine=db-02",
 		"commands":       "/ui/jobs/exec",
 		"goto":           "/ui/goto?q=backup",

@@ -126,18 +126,18 @@ func postJobAction(t *testing.T, n *rig.Node, job, action string) {
 	}
 }
 
-// The result of Diagnose is in no refreshed view. It must stay under its button while the panel changes.
+// The result of Diagnose is in no refreshed view. It must stay under its button while the page changes.
 func TestDiagnosisStaysInPlace(t *testing.T) {
 	cluster := sharedCluster(t)
 	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/machines?machine=m1"))
-	page.click("#panel form button")
+	page.click("main .head form button")
 	page.waitForText("#diagnosis", "Checked at")
 	page.hover("h1")
 	run := startRun(t, cluster.Nodes[1], "patient")
 	defer killRun(t, cluster.Nodes[1], run)
-	page.waitFor("the new run", fmt.Sprintf(`document.querySelector('#panel a[href*="%s"]')`, run))
-	const underButtonJS = "document.querySelector('#panel form').nextElementSibling.textContent"
+	page.waitFor("the new run", fmt.Sprintf(`document.querySelector('#latest a[href*="%s"]')`, run))
+	const underButtonJS = "document.querySelector('main .head').nextElementSibling.textContent"
 	if text := eval[string](page, underButtonJS); !strings.HasPrefix(text, "Checked at") {
 		t.Errorf("the text under the button is %q, want the diagnosis", text)
 	}

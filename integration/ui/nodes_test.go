@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
@@ -40,7 +41,36 @@ counting:
   schedule: never
   group: web
   targets: m1
-  command: 'i=0; while [ $i -lt 500 ]; do i=$((i+1)); echo "line $i"; sleep 0.02; done'
+  command: 'for i in $(seq 500); do printf "line "; sleep 0.02; echo $i; done' # updates may end within a line
+verbose:
+  schedule: never
+  group: web
+  targets: m1
+  command: >-
+    seq 6000 | sed -e 's/^/copied file /' -e '1200s/$/: bad checksum/' -e '4000s/$/: bad checksum/'
+    -e '2500s|$|: <img src=x> \&amp; "co" </mark></pre>|'
+rolling:
+  schedule: never
+  group: web
+  targets: '*'
+  batch_size: 1
+  command: 'if [ $SP_MACHINE_ID = m2 ]; then sleep 4; echo "rebuilt the <b>index"; else echo "up to date"; fi'
+backup:
+  schedule: never
+  group: web
+  targets: m1
+  command: sleep 6
+report:
+  schedule: never
+  group: web
+  targets: m3
+  command: sleep 1
+daily:
+  schedule: '0 11 * * *' # Tonight always includes this time
+  timezone: Europe/Zurich
+  group: web
+  targets: m2
+  command: 'true'
 patient:
   schedule: never
   group: web
@@ -195,6 +225,28 @@ func startRun(t *testing.T, n *rig.Node, job string) string {
 		t.Fatalf("start %s: %s, %v", job, resp.Status, err)
 	}
 	return run.ID
+}
+
+// waitForEnd waits until a run has ended.
+func waitForEnd(t *testing.T, c *rig.Cluster, id string) api.Run {
+	t.Helper()
+	var run api.Run
+	err := rig.WaitFor(t.Context(), pageTimeout, id+" to end", func() error {
+		if err := c.Get(t.Context(), "/runs/"+id, &run); err != nil || run.Ended != 0 {
+			return err
+		}
+		return fmt.Errorf("it is %s", run.State)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return run
+}
+
+// finishRun starts a manual run of job, and waits until it has ended.
+func finishRun(t *testing.T, c *rig.Cluster, job string) api.Run {
+	t.Helper()
+	return waitForEnd(t, c, startRun(t, c.Nodes[0], job))
 }
 
 func killRun(t *testing.T, n *rig.Node, run string) {

@@ -3,9 +3,12 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"testing"
+
+	"github.com/syscollective/saltpeter/integration/rig"
 )
 
 // overflowJS evaluates to the number of pixels by which a page is wider than its window.
@@ -15,7 +18,7 @@ const overflowJS = "document.documentElement.scrollWidth - document.documentElem
 func pageHeadlines(run string) map[string]string {
 	return map[string]string{
 		"/ui/":            "",
-		"/ui/jobs":        "7 jobs",
+		"/ui/jobs":        "12 jobs",
 		"/ui/jobs/broken": "broken",
 		"/ui/jobs/tried":  "tried",
 		"/ui/jobs/%3Cscript%3Ealert(1)%3C%2Fscript%3E%20&%20%22co%22": "<script>alert(1)</script> & \"co\"",
@@ -36,8 +39,22 @@ func pageHeadlines(run string) map[string]string {
 		"/ui/login":         "You are",
 
 		"/ui/?group=web":                  "",
-		"/ui/machines?machine=m1":         "",
+		"/ui/machines?machine=m1":         "m1 ",
 		"/ui/failing?do=start&job=broken": "Start jobs again",
+	}
+}
+
+// outputAndChartPages runs some jobs, and maps the path of each output or chart view to an element that it must have.
+func outputAndChartPages(t *testing.T, cluster *rig.Cluster) map[string]string {
+	t.Helper()
+	verbose, rollout := "/ui/runs/"+finishRun(t, cluster, "verbose").ID, "/ui/runs/"+finishRun(t, cluster, "rolling").ID
+	return map[string]string{
+		verbose + "?machine=m1&find=bad+checksum": "#hit",
+		rollout:                   "#lanes svg a",
+		rollout + "/output":       "section pre",
+		"/ui/machines?machine=m2": "#problems",
+		"/ui/timeline":            "#lanes svg a",
+		"/ui/tonight":             "#lanes svg a",
 	}
 }
 
@@ -73,6 +90,10 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 	b := sharedBrowser(t)
 	run := startRun(t, cluster.Nodes[0], "patient")
 	defer killRun(t, cluster.Nodes[0], run)
+	required := outputAndChartPages(t, cluster)
+	for path := range pageHeadlines(run) {
+		required[path] = cmp.Or(required[path], "h1")
+	}
 	for _, mode := range []displayMode{
 		{width: 1440},
 		{width: 1440, dark: true},
@@ -83,9 +104,9 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 	} {
 		t.Run(mode.String(), func(t *testing.T) {
 			page := b.newTab(t, mode)
-			for path := range pageHeadlines(run) {
+			for path, selector := range required {
 				page.navigate(nodeURL(cluster.Nodes[0], path))
-				page.waitFor("its headline", "document.querySelector('h1')")
+				page.waitFor(selector+" on "+path, fmt.Sprintf("document.querySelector(%q)", selector))
 				if overflow := eval[int](page, overflowJS); overflow > 0 {
 					t.Errorf("%s is %d pixels too wide", path, overflow)
 				}

@@ -1,7 +1,7 @@
 // Package grep searches command output for matching lines. It ignores escape sequences, such as colors.
 //
-// [Pattern] is a compiled search, and [ScanRequest] describes one pass over stored output. The package does no I/O and
-// starts no goroutines.
+// [Pattern] is a compiled search, and [ScanRequest] describes one pass over stored output. [FindLine] searches one
+// machine's output. The package opens no files and starts no goroutines.
 package grep
 
 import (

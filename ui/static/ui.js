@@ -68,7 +68,8 @@ setInterval(updateTimes, 1000);
 setInterval(() => { if (!document.hidden && !isStatic) refresh(); }, 60_000); // charts change as time passes
 
 // Keep the output scrolled to its end, until the user scrolls up.
-let following = true;
+const hit = byID('hit');
+let following = !hit && !new URLSearchParams(location.search).has('after');
 /** @param {boolean} on */
 function setFollowing(on) {
   following = on;
@@ -76,7 +77,7 @@ function setFollowing(on) {
   if (on && out) out.scrollTop = out.scrollHeight;
   for (const b of queryAll('[data-follow]')) b.setAttribute('aria-pressed', String(on));
 }
-const maxOutputNodes = 3000; // users who need more can open the raw output
+const maxOutputNodes = 6000; // users who need more can open the raw output
 /** @param {{next: number, style: string, html: string, final: boolean}} chunk */
 function appendChunk(chunk) {
   const out = byID('out');
@@ -156,6 +157,56 @@ if (position.to === location.href) {
     ?.focus({ preventScroll: true });
 }
 
+// Show the line that was asked for among its neighbors. The focus lets the keyboard scroll, or go to the next hit.
+if (hit?.parentElement) {
+  hit.parentElement.scrollTop = hit.offsetTop - hit.parentElement.clientHeight / 3;
+  hit.scrollIntoView({ block: 'nearest' });
+  addEventListener('load', () => (byID('next-hit') ?? byID('out'))?.focus({ preventScroll: true }));
+}
+
+// A chart names the bar under the pointer or the focus. The arrow keys move along a row.
+const barName = document.createElement('div');
+Object.assign(barName, { className: 'bar-name', hidden: true, ariaHidden: 'true' });
+document.body.append(barName);
+/** @param {Event} e */
+function nameBar({ target, type }) {
+  const bar = type !== 'focusout' && target instanceof Element
+    && (target.closest('.lanes svg a') ?? document.querySelector('.lanes svg a:focus-visible'));
+  barName.hidden = !bar;
+  if (!bar) return;
+  setText(barName, bar.querySelector('title')?.textContent ?? '');
+  const { left, top, bottom } = bar.getBoundingClientRect();
+  const maxLeft = document.documentElement.clientWidth - barName.offsetWidth - 8;
+  const y = bottom + 6 + barName.offsetHeight <= innerHeight ? bottom + 6 : top - 6 - barName.offsetHeight;
+  barName.style.translate = `${Math.max(Math.min(left, maxLeft), 0)}px ${y + scrollY}px`;
+}
+for (const type of ['pointerover', 'focusin', 'focusout']) document.addEventListener(type, nameBar);
+document.addEventListener('keydown', ({ target, key }) => {
+  if (key === 'Escape') barName.hidden = true;
+  if (!(target instanceof SVGAElement) || (key !== 'ArrowLeft' && key !== 'ArrowRight')) return;
+  const bars = [...target.ownerSVGElement?.querySelectorAll('a') ?? []]
+    .sort((a, b) => a.getBoundingClientRect().left - b.getBoundingClientRect().left);
+  bars[bars.findIndex((bar) => bar.isSameNode(target)) + (key === 'ArrowRight' ? 1 : -1)]?.focus();
+});
+
+// Tab stays within an open dialog.
+document.addEventListener('keydown', (e) => {
+  const dialog = document.querySelector('.dialog:popover-open');
+  if (e.key !== 'Tab' || !dialog) return;
+  const stops = queryAll('a, summary, :enabled:not([type=hidden], fieldset, option)', dialog)
+    .filter((stop) => stop.checkVisibility());
+  if (e.shiftKey) stops.reverse();
+  const last = stops.at(-1);
+  const isRadioOfLast = last instanceof HTMLInputElement && last.type === 'radio'
+    && e.target instanceof HTMLInputElement && e.target.name === last.name;
+  if (e.target !== last && !isRadioOfLast && dialog.contains(document.activeElement)) return;
+  e.preventDefault();
+  const first = stops[0];
+  const checked = first instanceof HTMLInputElement && first.type === 'radio'
+    && queryAll(`[name="${first.name}"]:checked`, dialog)[0];
+  (checked || first)?.focus();
+});
+
 // The URL's hash may name a dialog to open or a field to focus. An open dialog takes the focus.
 function openHash() {
   const element = byID(location.hash.slice(1));
@@ -226,11 +277,25 @@ document.addEventListener('input', ({ target }) => {
     if (onlyThese instanceof HTMLInputElement) onlyThese.checked = true;
   }
 });
+
+// Keys change the closed menu of groups at once, so such a choice waits for Enter.
+let isBrowsingGroups = false;
+/** @param {HTMLSelectElement} menu */
+function showGroup(menu) {
+  const back = location.pathname + location.search;
+  location.href = `/ui/group?${new URLSearchParams({ group: menu.value, back })}`;
+}
+document.addEventListener('keydown', ({ target, key, altKey }) => {
+  if (!(target instanceof HTMLSelectElement) || target.id !== 'group') return;
+  isBrowsingGroups = !altKey && !['Enter', ' ', 'F4', 'Tab'].includes(key);
+  if (key === 'Enter' && target.value !== (group ?? '')) showGroup(target);
+});
+document.addEventListener('keyup', () => { isBrowsingGroups = false; });
+document.addEventListener('focusout', ({ target }) => {
+  if (target instanceof HTMLSelectElement && target.id === 'group') target.form?.reset();
+});
 document.addEventListener('change', ({ target }) => {
-  if (target instanceof HTMLSelectElement && target.id === 'group') {
-    const back = location.pathname + location.search;
-    location.href = `/ui/group?${new URLSearchParams({ group: target.value, back })}`;
-  }
+  if (target instanceof HTMLSelectElement && target.id === 'group' && !isBrowsingGroups) showGroup(target);
   // Preview a maintenance window while the user edits it. A click on Begin also ends the edit. The preview must not
   // change during that click, or the node would take it for one that the user has seen.
   const draft = target instanceof HTMLInputElement && target.form;

@@ -45,7 +45,7 @@ var programs = map[string]func(*SimulatedProgramCall) ProgramResult{
 	"salt-call":            simulateSaltCall,
 	"ship-wal":             successfulProgram(5*time.Second, "%d segments archived", 3, 19),
 	"upgrade-packages":     simulatePackageUpgrade,
-	"vacuum-tables":        successfulProgram(14*time.Minute, "%d dead rows removed", 600000, 900000),
+	"vacuum-tables":        simulateVacuum,
 	"write-sitemap":        successfulProgram(50*time.Second, "%d URLs written to sitemap.xml", 182000, 183000),
 }
 
@@ -95,6 +95,19 @@ func simulateBackupCopy(c *SimulatedProgramCall) ProgramResult {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
 	}
 	return c.succeed(48*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(520, 540))...)
+}
+
+// simulateVacuum prints a long output, with two warnings that only a search finds.
+func simulateVacuum(c *SimulatedProgramCall) ProgramResult {
+	var lines []string
+	for n := 1; n <= 2000; n++ {
+		line := fmt.Sprintf("INFO: orders_%04d: %d dead rows removed", n, c.randomBetween(200, 700))
+		if n == 412 || n == 1377 {
+			line = fmt.Sprintf("WARNING: skipping orders_%04d, which another session has locked", n)
+		}
+		lines = append(lines, line)
+	}
+	return c.succeed(80*time.Minute, append(lines, "1998 of 2000 partitions vacuumed")...)
 }
 
 // simulateRatesDownload simulates an unreliable download of exchange rates. Every seventh hour, the scheduled run

@@ -24,7 +24,7 @@ archive-wal:
 
 vacuum-orders:
   description: Reclaims space in the largest tables.
-  schedule: '0 4 * * *'
+  schedule: '20 1 * * *'
   timezone: {{.Zone}}
   targets: db-01
   command: vacuum-tables orders

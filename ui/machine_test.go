@@ -1,0 +1,41 @@
+package ui
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func TestMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	for job, hour := range map[string]string{"late": "23", "early": "12", "elsewhere": "13"} {
+		f.AddJob(job, func(s *saltpeter.JobStatus) {
+			s.Job.Schedule.Hour = hour
+			s.Job.Targets = []string{"web-*"}
+			if job == "elsewhere" {
+				s.Job.Targets = []string{"db-*"}
+			}
+		})
+	}
+	f.addRun("early", f.ago(2*time.Hour), "oo")
+	f.AppendOutput(f.addRun("late", f.ago(time.Hour), "ox").Num, 1, []byte("<disk> full\n"))
+	f.addMachineWindow("web-002", f.ago(-time.Hour))
+	h := newHandler(t, f)
+
+	page := assertPageContains(t, h, machineURL("web-002"), "web-002 is in maintenance, and fails 1 job")
+	assertInOrder(t, page, "Problems", ">late</a>", "&lt;disk&gt; full", `id="next"`, ">early</a>", ">late</a>",
+		"Latest runs")
+	_, jobs, _ := strings.Cut(page, `id="next"`)
+	assertOmits(t, jobs, ">elsewhere</a>")
+	assertOmits(t, assertPageContains(t, h, machineURL("web-001"), "web-001 has no failing job"), "Problems")
+}
+
+func TestMachineWithOldFailureIsNotFine(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("monthly", nil)
+	f.addRun("monthly", f.ago(10*24*time.Hour), "ox")
+	assertPageContains(t, newHandler(t, f), "/ui/machines", "fails 1 job", "1 machine is fine")
+}
