@@ -195,11 +195,13 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 			}
 			unanswered := collector.unanswered(machines)
 			collector.resetIdleTimer() // machines that are only reached now get as much time as the others had
-			// A master may reach only some of them. If its node held their replies for the idle timeout, this ping
-			// would have ended before they arrive.
-			const noIdleTimeout = 0
+			// Once the idle timer runs, replies that another node holds for the idle timeout would arrive too late.
+			quiet := opts.idleTimeout
+			if len(unanswered) < len(machines) {
+				quiet = 0
+			}
 			for _, c := range conns {
-				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered, noIdleTimeout) })
+				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered, quiet) })
 			}
 		})
 	}

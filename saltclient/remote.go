@@ -91,9 +91,12 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 		return nil //nolint:nilerr // a ping that runs out of time has not failed
 	}
 
-	// Give the slow minions the remaining time.
+	// Give the slow minions the remaining time. That may be too short to publish, so an error doesn't count against
+	// a master that has just answered.
 	p.Minions = slices.DeleteFunc(slices.Clone(p.Minions), func(minion string) bool { return !pending[minion] })
-	return r.pingOnce(ctx, p, answered)
+	p.Most = false
+	_ = r.pingOnce(ctx, p, answered)
+	return nil
 }
 
 // pingOnce sends one ping request to the other node, and calls answered for each minion in the response.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -289,39 +291,135 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 	})
 }
 
+// newDistantRemote is like newRemote, but the response takes time to arrive, as it does between real nodes.
+func newDistantRemote(node string, master Master) *RemoteMaster {
+	return &RemoteMaster{
+		Node: node,
+		Term: func() uint64 { return 5 },
+		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+			response, err := ServeRemote(ctx, master, 5, request)
+			if !sleep.For(ctx, time.Millisecond) {
+				return nil, ctx.Err()
+			}
+			return response, err
+		},
+	}
+}
+
 // Each minion listens to another master, so every node waits in vain for one of the two that it is asked to ping.
 func TestLocateFindsMinionsOfSeveralOtherNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const linkDelay = time.Millisecond
 		all := []string{"m1", "m2", "m3"}
 		masters := []Master{&stubMaster{name: "a", keys: all, connected: all[:1]}}
-		var others []*recordingMaster
+		others := map[string]*recordingMaster{}
 		for _, minion := range all[1:] {
-			other := &recordingMaster{stubMaster: stubMaster{keys: all, connected: []string{minion}}}
-			remote := newRemote(other, 5)
-			remote.Node = "node of " + minion
-			ask := remote.Ask
-			remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
-				response, err := ask(ctx, request)
-				if !sleep.For(ctx, linkDelay) {
-					return nil, ctx.Err()
-				}
-				return response, err
-			}
-			masters, others = append(masters, remote), append(others, other)
+			others[minion] = &recordingMaster{stubMaster: stubMaster{keys: all, connected: []string{minion}}}
+			masters = append(masters, newDistantRemote("node of "+minion, others[minion]))
 		}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return masters }
 
 		m.Locate(t.Context(), all)
-		for i, other := range others {
+		for minion, other := range others {
 			other.published = nil
-			if err := m.Publish(t.Context(), newLaunch(1, all[i+1]), webJob, time.Minute); err != nil {
+			if _, err := m.Execute(t.Context(), newLaunch(1, minion), webJob, time.Now().Add(time.Minute)); err != nil {
 				t.Fatal(err)
 			}
 			if other.published == nil {
-				t.Errorf("the launch of %s didn't go through the master that it listens to", all[i+1])
+				t.Errorf("the job of %s didn't go through the master that it listens to", minion)
 			}
+		}
+	})
+}
+
+// delayingMaster is a stub master whose minions take time to answer each ping. Minions without a delay are down.
+type delayingMaster struct {
+	stubMaster
+	delays map[string]time.Duration
+}
+
+func (master *delayingMaster) Ping(ctx context.Context, ping Ping, answered func(string)) error {
+	const publishTime = 20 * time.Millisecond
+	if !sleep.For(ctx, publishTime) {
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+	}
+	var wg sync.WaitGroup
+	for _, minion := range ping.Minions {
+		wg.Go(func() {
+			if delay, isUp := master.delays[minion]; !isUp {
+				<-ctx.Done()
+			} else if sleep.For(ctx, delay) {
+				answered(minion)
+			}
+		})
+	}
+	wg.Wait()
+	return nil
+}
+
+// Each case has one more minion that is down, for which the other nodes wait in vain.
+func TestPingThroughOtherNodes(t *testing.T) {
+	type delays = map[string]time.Duration
+	const quick = 200 * time.Millisecond
+	slow := delays{"m1": quick, "m2": 2 * time.Second, "m3": 6 * time.Second}
+	tests := []struct {
+		name   string
+		own    delays // the minions of the leader's master, or nil if it has none
+		others []delays
+	}{
+		{"slow minions, one node", nil, []delays{slow}},
+		{"slow minions, two nodes", nil, []delays{slow, slow}},
+		{"minions that have failed over", delays{"m1": quick}, []delays{{"m2": quick, "m3": quick}}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var masters []Master
+				if tt.own != nil {
+					masters = append(masters, &delayingMaster{delays: tt.own})
+				}
+				for i, minions := range tt.others {
+					masters = append(masters, newDistantRemote(fmt.Sprint("n", i), &delayingMaster{delays: minions}))
+				}
+				m := newStubMasters(Limits{})
+				m.opts.Masters = func() []Master { return masters }
+
+				all := []string{"m1", "m2", "m3", "down"}
+				up, err := m.ping(timeoutContext(t, pingTimeout), all, pingOptions{idleTimeout: pingIdleTimeout})
+				if err != nil || !slices.Equal(up, all[:3]) {
+					t.Errorf("up = %v, %v, want %v", up, err, all[:3])
+				}
+			})
+		})
+	}
+}
+
+// The request for the remaining minion has no time to publish. An error would mark the master as failing.
+func TestRemotePingSucceedsWithLateReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		master := &delayingMaster{delays: map[string]time.Duration{"m1": 1500 * time.Millisecond}}
+		var up []string
+		err := newDistantRemote("n2", master).Ping(timeoutContext(t, 2*time.Second),
+			Ping{Minions: []string{"m1", "down"}}, func(minion string) { up = append(up, minion) })
+		if err != nil || len(up) != 1 {
+			t.Errorf("up = %v, %v, want m1 and no error", up, err)
+		}
+	})
+}
+
+// A request that targets the expression reaches every minion, also those that have replied.
+func TestRemotePingAsksOnlyTheRestAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all []string
+		for i := range 4 * maxMachinesPerListTarget {
+			all = append(all, fmt.Sprint("m", i))
+		}
+		const downCount = maxMachinesPerListTarget + 1
+		master := &stubMaster{keys: all, connected: all[downCount:]}
+		ping := Ping{Minions: all, By: TargetExpression{Type: "grain", Text: []string{"role:web"}}, Most: true}
+		err := newDistantRemote("n2", master).Ping(timeoutContext(t, pingTimeout), ping, func(string) {})
+		if err != nil || len(master.calls) != 3 || slices.Contains(master.calls[1:], master.calls[0]) {
+			t.Errorf("calls = %q, %v, want one for the expression, and two for lists", master.calls, err)
 		}
 	})
 }
