@@ -218,6 +218,30 @@ func TestCheckReportsViolations(t *testing.T) {
 	}
 }
 
+// An overlap needs an earlier run whose result may not have arrived.
+func TestOverlapSkipNeedsUnfinishedRun(t *testing.T) {
+	tests := []struct {
+		name             string
+		tick, outageFrom float64 // the outage lasts until second 80
+		want             bool
+	}{
+		{"before the first run", 5, 70, false},
+		{"during a run", 20, 70, true},
+		{"long after the last run", 60, 70, false},
+		{"in an outage that began as the run ended", 75, 30, true},
+		{"in an outage that began long after the run", 75, 70, false},
+		{"long after that outage", 120, 30, false},
+	}
+	for _, tt := range tests {
+		c := checker{Evidence: validEvidence()}
+		c.runs[0].Ended, c.runs[1].Ended = atSecond(25), atSecond(31)
+		c.history.RecordNodeOutage(*atSecond(tt.outageFrom), *atSecond(80))
+		if got := c.isValidSkipReason(c.jobs[0], *atSecond(tt.tick), "overlap"); got != tt.want {
+			t.Errorf("%s: overlap is valid = %t, want %t", tt.name, got, tt.want)
+		}
+	}
+}
+
 // A tick may be skipped as missed if another run for the same second was claimed after the grace period.
 func TestMissedSkipIsValidAfterLateClaim(t *testing.T) {
 	for delay, want := range map[float64]bool{59: false, 61: true} {
