@@ -344,7 +344,9 @@ func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {
 		h.targetByGrain()
 		defer h.depose()
 		h.lead()
-		time.Sleep(70 * time.Second)
+		time.Sleep(time.Second)
+		h.sched.StandbyStarted("b") // a new leader is told of each wrapper that already waits
+		time.Sleep(69 * time.Second)
 		h.model.drainLog()
 
 		h.launcher.isDemoted.Store(true) // it stays silent
