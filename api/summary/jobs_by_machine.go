@@ -45,7 +45,7 @@ func (s *machineSet) add(name string) {
 	}
 }
 
-// machinesNamed returns the machines with the given names. A pattern stands for the known machines that it matches.
+// machinesNamed returns the machines with the given names. A pattern selects the known machines that it matches.
 func (s *Summarizer) machinesNamed(ctx context.Context, names []string) *machineSet {
 	set := s.newMachineSet()
 	for _, name := range names {

@@ -41,7 +41,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	})
 }
 
-// TimelineOfAllJobs is like [Summarizer.Timeline], but gives a lane to each job that starts in the period. Failing
+// TimelineOfAllJobs is like [Summarizer.Timeline], but has a lane for each job that starts in the period. Failing
 // jobs come first, and frequent ones last. If there are more than limit, it prefers jobs with long runs.
 func (s *Summarizer) TimelineOfAllJobs(
 	ctx context.Context, from, to time.Time, filter JobFilter, limit int,

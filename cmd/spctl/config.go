@@ -140,7 +140,7 @@ func (c *cli) checkCertificate(result *config.Result) {
 	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
 
-// wholeDirectory stands for all files in a list of file names.
+// wholeDirectory represents all files in a list of file names.
 const wholeDirectory = "."
 
 // keepRelevantProblems reduces a result to its errors, and the other problems of the named files. It is an error to

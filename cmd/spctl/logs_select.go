@@ -32,7 +32,7 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 	return nil, c.withRunHint(ctx, cl, runOrJob, runErr)
 }
 
-// findNewestRun returns a job's newest run and tells the user which that is. It returns nil if it finds none.
+// findNewestRun returns a job's newest run and prints its ID. It returns nil if it finds none.
 func (c *cli) findNewestRun(ctx context.Context, cl *client.Client, job string) *api.Run {
 	newest, _ := fetchNewestRun(ctx, cl, job) // the caller reports the run as missing
 	if newest != nil {
