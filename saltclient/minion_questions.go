@@ -90,7 +90,7 @@ func (m *Masters) askMinions(
 
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
-	replies, _ := m.QueryMinions(ctx, *m.matchQuestion(e, up), up)
+	replies, _ := m.QueryMinions(ctx, m.matchQuestion(e, up), up)
 	for minion, reply := range replies {
 		if matches, err := parseAnswer(reply.Return); matches {
 			matching = append(matching, minion)
@@ -103,16 +103,13 @@ func (m *Masters) askMinions(
 }
 
 // matchQuestion returns the Salt job that asks minions whether they match e. It requires canAsk.
-func (m *Masters) matchQuestion(e TargetExpression, minions []string) *Publication {
+func (m *Masters) matchQuestion(e TargetExpression, minions []string) Publication {
 	kwargs := map[string]any{"tgt": e.termsCheckableByMinion()}
-	return &Publication{ID: m.opts.QuestionID(minions), Function: matchFunction, Kwargs: kwargs}
+	return Publication{ID: m.opts.QuestionID(minions), Function: matchFunction, Kwargs: kwargs}
 }
 
-// parseAnswer reads the first line of a reply as the answer to that question.
-func parseAnswer(r Return) (bool, error) {
-	line, _, _ := strings.Cut(strings.TrimSpace(r.Stdout), "\n")
-	return strconv.ParseBool(line)
-}
+// parseAnswer reads a minion's reply to that question.
+func parseAnswer(r Return) (bool, error) { return strconv.ParseBool(strings.TrimSpace(r.Stdout)) }
 
 // findAnsweringMinions returns those of the minions that are up. Silent ones delay only one call.
 func (m *Masters) findAnsweringMinions(ctx context.Context, minions []string, wait time.Duration) []string {

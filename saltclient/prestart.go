@@ -121,8 +121,9 @@ func (m *Masters) JudgeEach(
 	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
 ) error {
 	e := jobTargetExpression(job)
-	if m.prefersQuestion(e) {
-		return m.confirmMatch(ctx, e, m.matchQuestion(m.expand(e), machines), machines, onConfirmed)
+	// Through salt-api, the polls for a question's answers would take the runners that matches need.
+	if m.canAsk(m.expand(e)) && !m.usesAPI() {
+		return m.confirmMatch(ctx, e, machines, onConfirmed)
 	}
 	confirmed, err := m.confirmByPing(ctx, e, machines, onConfirmed)
 	if err == nil {
@@ -133,40 +134,11 @@ func (m *Masters) JudgeEach(
 	return err
 }
 
-// prefersQuestion reports whether confirmations begin with a question instead of a ping. Through salt-api, the polls
-// for its answers would take the runners that matches need.
-func (m *Masters) prefersQuestion(e TargetExpression) bool {
-	return m.canAsk(m.expand(e)) && !m.usesAPI()
-}
-
-// SummonAndJudge does the work of Summon and JudgeEach, if possible with one Salt job. An error means that no
-// machine could be asked.
-func (m *Masters) SummonAndJudge(
-	ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration, onConfirmed func(machine string),
-) error {
-	p, err := m.opts.Waiting(job, spread)
-	if err != nil {
-		return err
-	}
-	e := jobTargetExpression(job)
-	command, isTemplate := p.Kwargs["cmd"].(string)
-	if !isTemplate || !m.prefersQuestion(e) {
-		if err := m.Summon(ctx, job, machines, spread); err != nil {
-			m.opts.Logger.Info("can't start waiting wrappers", "job", job.Name, "err", err)
-		}
-		return m.JudgeEach(ctx, job, machines, onConfirmed)
-	}
-	p.ID = m.opts.QuestionID(machines)
-	matches := jinjaMatchCondition(m.expand(e).termsCheckableByMinion())
-	p.Kwargs["cmd"] = `/bin/sh -c 'echo $0; exec "$@"' {{ ` + matches + " }} " + command
-	return m.confirmMatch(ctx, e, p, machines, onConfirmed)
-}
-
 // confirmMatch sends a question about e through all masters, which costs each minion one call. It waits for as long as
 // answers keep arriving. The machines that haven't said yes are then pinged, because a minion answers only through one
 // master, and keeps a pillar for each.
 func (m *Masters) confirmMatch(
-	ctx context.Context, e TargetExpression, question *Publication, machines []string, onConfirmed func(machine string),
+	ctx context.Context, e TargetExpression, machines []string, onConfirmed func(machine string),
 ) error {
 	questionCtx, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
@@ -174,7 +146,7 @@ func (m *Masters) confirmMatch(
 	defer idle.Stop()
 	var confirmed []string
 	hasAnswer := false
-	_, err := m.queryEachMinion(questionCtx, *question, machines, func(r Return) {
+	_, err := m.queryEachMinion(questionCtx, m.matchQuestion(m.expand(e), machines), machines, func(r Return) {
 		hasAnswer = true
 		idle.Reset(pingIdleTimeout)
 		m.history.recordReply(r.Minion)

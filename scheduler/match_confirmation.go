@@ -7,11 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -19,9 +16,9 @@ import (
 // such an expression itself. A launch that goes straight to a standby wrapper bypasses that check, so the prefetcher
 // asks the machines in advance to confirm the match.
 //
-// A standby wrapper ends when its minion reloads that data. So a confirmation counts only for a wrapper that was
-// started before the machine was asked, or by the same call. It also counts only until a nodegroup in the expression is
-// redefined.
+// A standby wrapper ends when its minion reloads that data, but it misses a reload that comes while it starts. So a
+// confirmation counts only for wrappers that were already connected when the machine was asked. It also counts only
+// until a nodegroup in the expression is redefined.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
@@ -34,12 +31,15 @@ const (
 	unconfirmedRetryInterval = 30 * time.Second
 	// confirmationWait is how long a launch waits for the next confirmation, before it goes to Salt instead.
 	confirmationWait = 5 * time.Second
+	// questionInterval is how long machines are collected for the next question.
+	questionInterval = 2 * fallbackInterval
 )
 
 // matchQuestion records when a machine was asked to confirm its match.
 type matchQuestion struct {
-	at      time.Time
-	targets string // the result of expandedTargets
+	connections uint64 // the value of targetPrefetcher.connections
+	at          time.Time
+	targets     string // the result of expandedTargets
 }
 
 // expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
@@ -51,116 +51,85 @@ func (p *targetPrefetcher) expandedTargets(job *saltpeter.Job) string {
 	return ""
 }
 
-// standbyTimes describes a machine's newest standby wrapper. A time before this term is zero.
-type standbyTimes struct {
-	startedAt, connectedAt time.Time
-	summonedAt             time.Time // when Salt started the last one that has connected, or its predecessor
+// standbyConnection records when a machine's newest standby wrapper connected.
+type standbyConnection struct {
+	number uint64 // the value of targetPrefetcher.connections
+	at     time.Time
 }
 
+// recordNewStandby makes the machine's confirmations outdated.
 func (p *targetPrefetcher) recordNewStandby(machine string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	times := p.standbys[machine]
-	if times.connectedAt.After(times.startedAt) { // its predecessor has started it
-		times.startedAt = time.Now()
-	} else {
-		times.summonedAt = times.startedAt
-	}
-	times.connectedAt = time.Now()
-	p.standbys[machine] = times
+	p.connections++
+	p.connected[machine] = standbyConnection{p.connections, time.Now()}
 }
 
 // isCurrentLocked reports whether a question is younger than maxAge, and is about the machine's newest wrapper and
 // today's nodegroups.
 func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets string, maxAge time.Duration) bool {
-	return time.Since(q.at) < maxAge && q.targets == targets && !p.standbys[machine].startedAt.After(q.at)
+	return time.Since(q.at) < maxAge && q.targets == targets && q.connections >= p.connected[machine].number
 }
 
-// confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer, and all machines now and then.
-// With startsStandbys, it also starts the job's standby wrappers, and that call is the question for their machines.
+// confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer, and all that have one now and
+// then. It returns true if it should be called again, because other wrappers have yet to connect.
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
-	startsStandbys bool,
-) {
+) (expectsWrappers bool) {
 	p.mu.Lock()
 	entry := p.entryLocked(targetExpressionCacheKey(job))
 	p.mu.Unlock()
 	entry.confirming <- struct{}{}
 	defer func() { <-entry.confirming }()
-	var summoned []string
-	if startsStandbys {
-		summoned = p.selectStandbyStarts(ctx, prestarter.Place(job), matched)
-	}
-	waits := make([]bool, len(matched)) // Waiters calls recordNewStandby, so p.mu must not be held here
-	for i, m := range matched {
-		waits[i] = p.leader.options.Waiters.Waits(m.Machine, prestarter.Place(job))
+
+	var machines []string
+	for _, m := range matched {
+		machines = append(machines, m.Machine)
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
+	asksAll := time.Since(entry.confirmedAt) > grainsConfirmationInterval
+	if asksAll { // including the machines that only other jobs have
+		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
+	}
+	p.mu.Unlock() // Waiters calls recordNewStandby
+	wrapperPath := prestarter.Place(job)
+	machines = slices.DeleteFunc(machines, func(machine string) bool {
+		lacksStandby := !p.leader.options.Waiters.Waits(machine, wrapperPath)
+		expectsWrappers = expectsWrappers || (lacksStandby && p.wasStandbyJustStarted(machine, wrapperPath))
+		return lacksStandby
+	})
 
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	start := time.Now()
-	asksAll := start.Sub(entry.confirmedAt) > grainsConfirmationInterval
 	targets := p.expandedTargets(job)
-	isSummoned := sets.Of(summoned)
-	var asked []string
-	for i, m := range matched {
-		if isSummoned[m.Machine] || p.isCurrentLocked(entry.asked[m.Machine], m.Machine, targets, prefetchLeadTime) {
-			continue
-		}
-		question, maxAge := entry.asked[m.Machine], unconfirmedRetryInterval
-		if answered, isConfirmed := entry.confirmed[m.Machine]; isConfirmed {
+	machines = slices.DeleteFunc(machines, func(machine string) bool {
+		question, maxAge := entry.asked[machine], unconfirmedRetryInterval
+		if answered, isConfirmed := entry.confirmed[machine]; isConfirmed {
 			question, maxAge = answered, maxGrainsConfirmationAge
 		}
-		// A wrapper misses a reload that comes while it starts, so its machine is asked again for the next tick.
-		standby := p.standbys[m.Machine]
-		isOutdated := standby.connectedAt.After(question.at) || !p.isCurrentLocked(question, m.Machine, targets, maxAge)
-		hasStandby := waits[i] || start.Sub(standby.startedAt) < standbyConnectTime
-		if asksAll || (hasStandby && isOutdated) {
-			asked = append(asked, m.Machine)
-		}
-	}
-	if asksAll { // including the machines that only other jobs have
-		asked = append(asked, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
-	}
-	if len(asked)+len(summoned) == 0 {
-		entry.confirmFailed = false
-		return
-	}
-
-	err := p.askMachinesLocked(ctx, prestarter, entry, job, asked, summoned)
-	entry.confirmFailed = err != nil
-	if err == nil && asksAll {
+		wasJustAsked := p.isCurrentLocked(entry.asked[machine], machine, targets, prefetchLeadTime)
+		return wasJustAsked || (!asksAll && p.isCurrentLocked(question, machine, targets, maxAge))
+	})
+	entry.confirmFailed = len(machines) > 0 && p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil
+	if asksAll && len(machines) > 0 && !entry.confirmFailed {
 		entry.confirmedAt = start
-		maps.DeleteFunc(entry.asked, func(_ string, q matchQuestion) bool { return start.Sub(q.at) > prefetchLeadTime })
+		isOld := func(_ string, q matchQuestion) bool { return start.Sub(q.at) > prefetchLeadTime }
+		maps.DeleteFunc(entry.asked, isOld)
+		maps.DeleteFunc(entry.confirmed, isOld)
 	}
-	if err != nil {
-		clear(entry.asked)
-	} else {
-		entry.dropConfirmationsBefore(start, slices.Concat(asked, summoned))
-	}
+	return expectsWrappers && !entry.confirmFailed
 }
 
-func (e *targetMatchCacheEntry) dropConfirmationsBefore(start time.Time, machines []string) {
-	for _, machine := range machines {
-		if e.confirmed[machine].at.Before(start) {
-			delete(e.confirmed, machine)
-		}
-	}
-}
-
-// askMachinesLocked asks both lists of machines to confirm their match, and sends them the launches that wait for it.
-// Those in summoned also get a standby wrapper. It releases p.mu meanwhile.
+// askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. Those that
+// don't confirm lose their older confirmations, unless the call fails. It releases p.mu meanwhile.
 func (p *targetPrefetcher) askMachinesLocked(
-	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *saltpeter.Job,
-	machines, summoned []string,
-) (err error) {
-	question := matchQuestion{time.Now(), p.expandedTargets(job)}
-	for _, machine := range slices.Concat(machines, summoned) {
+	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *saltpeter.Job, machines []string,
+) error {
+	question := matchQuestion{p.connections, time.Now(), p.expandedTargets(job)}
+	for _, machine := range machines {
 		entry.asked[machine] = question
 	}
-	p.mu.Unlock()
-	defer p.mu.Lock()
-
 	onConfirmed := func(machine string) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -170,35 +139,27 @@ func (p *targetPrefetcher) askMachinesLocked(
 		p.answeredAt = time.Now()
 		p.leader.newStandbys.add([]string{machine})
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-	defer cancel()
-	var calls errgroup.Group
-	spread := connectSpread(summoned)
-	judge, canCombine := abilityOf[optional.SummoningJudge](prestarter)
-	isCombined := canCombine && len(summoned) > 0
-	if isCombined {
-		calls.Go(func() error {
-			err := judge.SummonAndJudge(ctx, job, summoned, spread, onConfirmed)
-			p.recordSummonResult(ctx, prestarter, job, summoned, err)
-			return err
-		})
-	} else {
-		p.summon(ctx, prestarter, job, summoned, spread)
-		machines = slices.Concat(machines, summoned)
+
+	p.mu.Unlock()
+	err := judgeEach(ctx, prestarter, job, machines, onConfirmed)
+	p.mu.Lock()
+	if err != nil {
+		clear(entry.asked)
+		return err
 	}
-	if len(machines) > 0 {
-		err = judgeEach(ctx, prestarter, job, machines, onConfirmed)
+	for _, machine := range machines {
+		if entry.confirmed[machine].at.Before(question.at) {
+			delete(entry.confirmed, machine)
+		}
 	}
-	// While one call works, Salt isn't down.
-	if summonErr := calls.Wait(); len(machines) == 0 || (summonErr == nil && isCombined) {
-		return summonErr
-	}
-	return err
+	return nil
 }
 
 func judgeEach(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, onConfirmed func(string),
 ) error {
+	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
+	defer cancel()
 	if streamer, ok := abilityOf[optional.StreamingJudge](prestarter); ok {
 		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
 	}
@@ -229,7 +190,7 @@ func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
 	targets := prefetcher.expandedTargets(p.job)
 	for _, machine := range machines {
 		if !prefetcher.isCurrentLocked(entry.asked[machine], machine, targets, unconfirmedRetryInterval) {
-			entry.asked[machine] = matchQuestion{time.Now(), targets}
+			entry.asked[machine] = matchQuestion{prefetcher.connections, time.Now(), targets}
 			entry.toAsk = append(entry.toAsk, machine)
 		}
 		entry.requestedAt = time.Now()
@@ -253,15 +214,12 @@ func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 				entry := p.entryLocked(targetExpressionCacheKey(job))
 				machines := slices.Compact(slices.Sorted(slices.Values(entry.toAsk)))
 				entry.toAsk = nil
-				if prestarter == nil || len(machines) == 0 {
-					return
-				}
-				if p.askMachinesLocked(ctx, prestarter, entry, job, machines, nil) != nil { // the publish reports it
-					clear(entry.asked)
+				if prestarter != nil && len(machines) > 0 {
+					_ = p.askMachinesLocked(ctx, prestarter, entry, job, machines) // the publish reports an error
 				}
 			})
 		}
-		sleep.For(ctx, 2*fallbackInterval)
+		sleep.For(ctx, questionInterval)
 	})
 }
 
@@ -285,7 +243,7 @@ func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltp
 	for i, machine := range part.Machines {
 		age := time.Since(entry.asked[machine].at)
 		isRecent := min(age, time.Since(p.answeredAt)) < confirmationWait && age < prefetchLeadTime
-		if isRecent && (waits[i] || !p.standbys[machine].connectedAt.IsZero()) { // it may be reconnecting
+		if isRecent && (waits[i] || p.connected[machine].number > 0) { // it may be reconnecting
 			targets = append(targets, part.Targets[i])
 		}
 	}
@@ -316,16 +274,4 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(
 			(cannotAsk && wasConfirmed && question.targets == targets)
 	}
 	return confirmed, cannotAsk
-}
-
-// dropUnansweredStandbys removes the machines on which Salt has started a wrapper after their last confirmation. Their
-// minions may have reloaded, so older evidence doesn't count even while Salt is failing.
-func (p *targetPrefetcher) dropUnansweredStandbys(job *saltpeter.Job, machines map[string]bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if entry := p.matches[targetExpressionCacheKey(job)]; entry != nil {
-		maps.DeleteFunc(machines, func(machine string, _ bool) bool {
-			return p.standbys[machine].summonedAt.After(entry.confirmed[machine].at)
-		})
-	}
 }

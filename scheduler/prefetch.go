@@ -42,12 +42,13 @@ type targetPrefetcher struct {
 	semaphore   chan struct{}          // enforces maxConcurrentPrefetches
 	hadRuns     bool                   // some job had run before this term
 
-	mu         sync.Mutex                        // guards the fields below
-	matches    map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
-	backoffs   map[standbyWrapperKey]*standbyStartBackoff
-	standbys   map[string]standbyTimes // keyed by machine
-	answeredAt time.Time               // when any machine last confirmed a match
-	lastPruned time.Time               // when unused entries were last removed
+	mu          sync.Mutex                        // guards the fields below
+	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
+	backoffs    map[standbyWrapperKey]*standbyStartBackoff
+	connected   map[string]standbyConnection // keyed by machine
+	connections uint64                       // counts the calls of recordNewStandby
+	answeredAt  time.Time                    // when any machine last confirmed a match
+	lastPruned  time.Time                    // when unused entries were last removed
 }
 
 // upcomingTick is a scheduled time of a job that will be due soon.
@@ -70,7 +71,7 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 		semaphore:   make(chan struct{}, maxConcurrentPrefetches),
 		matches:     make(map[string]*targetMatchCacheEntry),
 		backoffs:    make(map[standbyWrapperKey]*standbyStartBackoff),
-		standbys:    make(map[string]standbyTimes),
+		connected:   make(map[string]standbyConnection),
 	}
 }
 
@@ -164,7 +165,8 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 
 const withStandbyStarts, withoutStandbyStarts = true, false
 
-// runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance.
+// runTask prepares for the jobs in the given task. It finds their machines, starts wrappers there in advance, and has
+// the machines confirm their match as those wrappers connect.
 func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask, startsStandbys bool) {
 	select {
 	case p.semaphore <- struct{}{}:
@@ -179,16 +181,27 @@ func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask
 		return
 	}
 
+	start := time.Now()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for wrapperPath, job := range task.jobs {
 		prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
+		if prestarter == nil || currentPath != wrapperPath {
+			continue // the job can't use standby wrappers, or no longer
+		}
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
-		switch mayStart := startsStandbys && !picksFewOfMany; {
-		case prestarter == nil || currentPath != wrapperPath: // the job can't use standby wrappers, or no longer
-		case prestarter.Judged(job):
-			p.confirmMatchOnMinions(ctx, prestarter, job, matched, mayStart)
-		case mayStart:
+		if startsStandbys && !picksFewOfMany {
 			machines := p.selectStandbyStarts(ctx, wrapperPath, matched)
-			p.summon(ctx, prestarter, job, machines, connectSpread(machines))
+			wg.Go(func() { p.summon(ctx, prestarter, job, machines, connectSpread(machines)) })
+		}
+		if prestarter.Judged(job) {
+			wg.Go(func() {
+				for p.confirmMatchOnMinions(ctx, prestarter, job, matched) && startsStandbys {
+					if time.Since(start) >= standbyConnectTime || !sleep.For(ctx, questionInterval) {
+						return
+					}
+				}
+			})
 		}
 	}
 }
@@ -209,9 +222,7 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 		maps.DeleteFunc(entry.byMembers, func(_ prefetchKey, m cachedMatch) bool { return m.isExpired() })
 		maps.DeleteFunc(entry.byJob, func(_ string, m cachedMatch) bool { return m.isExpired() })
 	}
-	maps.DeleteFunc(p.standbys, func(_ string, times standbyTimes) bool {
-		return min(time.Since(times.startedAt), time.Since(times.connectedAt)) > maxFallbackAge
-	})
+	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })
 	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {
 		return time.Since(backoff.notBefore) > maxFallbackAge
 	})

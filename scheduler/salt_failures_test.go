@@ -215,9 +215,7 @@ func TestDeadMasterDoesNotSkipGrainCheckElsewhere(t *testing.T) {
 			job.Schedule.Sec = "30"
 		})
 		f.lead()
-		time.Sleep(time.Second)
-		f.sched.StandbyStarted("c")
-		time.Sleep(28500 * time.Millisecond)
+		time.Sleep(29500 * time.Millisecond)
 
 		f.isDemoted.Store(true)
 		f.isSecondDown.Store(true)

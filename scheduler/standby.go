@@ -124,7 +124,6 @@ func (p *launchPublisher) findConfirmedMachines(
 	if unreached := leader.silence.publishFailures(launch); len(unreached) > 0 {
 		add(slices.Collect(maps.Keys(unreached)), true)
 	}
-	leader.prefetcher.dropUnansweredStandbys(p.job, found)
 	return found
 }
 

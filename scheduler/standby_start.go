@@ -79,12 +79,7 @@ func (p *targetPrefetcher) summon(
 	}
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	p.recordSummonResult(ctx, prestarter, job, machines, prestarter.Summon(callCtx, job, machines, spread))
-}
-
-func (p *targetPrefetcher) recordSummonResult(
-	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, err error,
-) {
+	err := prestarter.Summon(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 		p.mu.Lock()
@@ -93,9 +88,16 @@ func (p *targetPrefetcher) recordSummonResult(
 			if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
 				b.hasFailed = true
 			}
-			p.setStandbyStartLocked(machine, time.Time{})
 		}
 	}
+}
+
+// wasStandbyJustStarted reports whether Salt has accepted, or is still being sent, a recent call to start the wrapper.
+func (p *targetPrefetcher) wasStandbyJustStarted(machine, wrapperPath string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
+	return b != nil && !b.hasFailed && time.Since(b.startedAt) < standbyConnectTime
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.
@@ -113,7 +115,7 @@ func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *sa
 			continue
 		}
 		// A wrapper that has connected needs a moment to get its launches.
-		if at := p.standbys[machine].connectedAt; at.Before(b.startedAt) || time.Since(at) < standbyReportTime {
+		if at := p.connected[machine].at; at.Before(b.startedAt) || time.Since(at) < standbyReportTime {
 			targets = append(targets, part.Targets[i])
 		}
 	}
@@ -128,7 +130,7 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 	defer p.mu.Unlock()
 	backoff := p.backoffs[key]
 	switch {
-	case backoff == nil || p.standbys[machine].connectedAt.After(backoff.startedAt):
+	case backoff == nil || p.connected[machine].at.After(backoff.startedAt):
 		backoff = new(standbyStartBackoff)
 		p.backoffs[key] = backoff
 	case time.Now().Before(backoff.notBefore):
@@ -139,12 +141,5 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 	backoff.notBefore = time.Now().Add(standbyStartBackoffs[step])
 	backoff.startedAt = time.Now()
 	backoff.attempts++
-	p.setStandbyStartLocked(machine, backoff.startedAt)
 	return true
-}
-
-func (p *targetPrefetcher) setStandbyStartLocked(machine string, at time.Time) {
-	times := p.standbys[machine]
-	times.startedAt = at
-	p.standbys[machine] = times
 }

@@ -301,9 +301,7 @@ func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
 				h.targetByGrain()
 				defer h.depose()
 				h.lead()
-				time.Sleep(time.Second)
-				h.sched.StandbyStarted("b")
-				time.Sleep(test.reloadAt - time.Second)
+				time.Sleep(test.reloadAt)
 				h.model.drainLog()
 
 				h.launcher.isDemoted.Store(test.isDemoted)
@@ -318,24 +316,38 @@ func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
 	}
 }
 
-func TestWrapperStartedForRunIsConfirmedInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h, standbys := newStandbyHarness(t, map[string]bool{})
-		h.targetByGrain()
-		defer h.depose()
-		h.lead()
-		time.Sleep(46 * time.Second)
+// Salt starts the wrappers at 45 s, for the run at 60 s. Machine a is off.
+func TestMachineIsAskedOnceAfterItsWrapperHasConnected(t *testing.T) {
+	for name, test := range map[string]struct {
+		connectsAt time.Duration
+		losesRole  bool // while its wrapper starts
+		want       string
+	}{
+		"quick":      {46200 * time.Millisecond, false, "+46.500 judge b for j\n+60 hand 10 to b"},
+		"slow":       {58200 * time.Millisecond, false, "+58.500 judge b for j\n+60 hand 10 to b"},
+		"loses role": {46200 * time.Millisecond, true, "+46.500 judge b for j"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, standbys := newStandbyHarness(t, map[string]bool{})
+				h.targetByGrain()
+				defer h.depose()
+				h.lead()
+				time.Sleep(test.connectsAt)
 
-		standbys.mu.Lock()
-		standbys.connected["b"] = true
-		standbys.mu.Unlock()
-		h.sched.StandbyStarted("b")
-		time.Sleep(20 * time.Second)
+				h.launcher.isDemoted.Store(test.losesRole)
+				h.sched.StandbyStarted("b")
+				standbys.mu.Lock()
+				standbys.connected["b"] = true
+				standbys.mu.Unlock()
+				time.Sleep(20 * time.Second)
 
-		if got, want := drainLogLines(h, "hand"), "+60 hand 10 to b"; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
+				if got := drainLogLines(h, "judge", "hand"); got != test.want {
+					t.Errorf("got %q, want %q", got, test.want)
+				}
+			})
+		})
+	}
 }
 
 func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {
@@ -344,9 +356,7 @@ func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {
 		h.targetByGrain()
 		defer h.depose()
 		h.lead()
-		time.Sleep(time.Second)
-		h.sched.StandbyStarted("b") // a new leader is told of each wrapper that already waits
-		time.Sleep(69 * time.Second)
+		time.Sleep(70 * time.Second)
 		h.model.drainLog()
 
 		h.launcher.isDemoted.Store(true) // it stays silent
@@ -381,35 +391,6 @@ func TestMachineThatMissesRegularConfirmationIsAskedAgain(t *testing.T) {
 	})
 }
 
-// The minion of b loses its role. Salt starts a new wrapper there, and fails before b has answered.
-func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
-		h.targetByGrain()
-		defer h.depose()
-		h.lead()
-		time.Sleep(70 * time.Second)
-		h.model.drainLog()
-		standbys.mu.Lock()
-		delete(standbys.connected, "b")
-		standbys.mu.Unlock()
-		h.launcher.mu.Lock()
-		h.launcher.confirmFault = "hang"
-		h.launcher.mu.Unlock()
-		time.Sleep(36 * time.Second)
-
-		standbys.mu.Lock()
-		standbys.connected["b"] = true
-		standbys.mu.Unlock()
-		h.sched.StandbyStarted("b")
-		time.Sleep(2 * time.Minute)
-
-		if got := drainLogLines(h, "hand"); got != "" {
-			t.Errorf("launches to waiting wrappers: %q, want none", got)
-		}
-	})
-}
-
 // The wrapper of b ends when b regains its role, and another job's preparation starts the next one.
 func TestMachineIsAskedAsSoonAsItHasNewWrapper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -421,9 +402,7 @@ func TestMachineIsAskedAsSoonAsItHasNewWrapper(t *testing.T) {
 		h.launcher.isDemoted.Store(true)
 		defer h.depose()
 		h.lead()
-		time.Sleep(time.Second)
-		h.sched.StandbyStarted("b")
-		time.Sleep(60 * time.Second)
+		time.Sleep(61 * time.Second)
 
 		h.launcher.isDemoted.Store(false)
 		h.sched.StandbyStarted("b")
@@ -457,7 +436,7 @@ func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
 		h.launcher.isDemoted.Store(false)
 		time.Sleep(time.Minute)
 
-		if got, want := drainLogLines(h, "judge", "hand"), "+105 judge b a for j\n+120 hand 20 to b"; got != want {
+		if got, want := drainLogLines(h, "judge", "hand"), "+105 judge b for j\n+120 hand 20 to b"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -467,7 +446,7 @@ func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
 func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 	for range 30 { // the order of the jobs varies
 		synctest.Test(t, func(t *testing.T) {
-			h, _ := newStandbyHarness(t, nil)
+			h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
 			defer h.depose()
 			h.targetByGrain()
 			wrapperless := *h.model.jobs["j"].job

@@ -89,7 +89,6 @@ var (
 	_ optional.MachineLocator     = saltLauncher{}
 	_ optional.MemberReader       = saltLauncher{}
 	_ optional.StreamingJudge     = saltLauncher{}
-	_ optional.SummoningJudge     = saltLauncher{}
 	_ scheduler.DirectLauncher    = saltLauncher{}
 	_ scheduler.BatchLauncher     = saltLauncher{}
 	_ scheduler.StreamingPinger   = saltLauncher{}

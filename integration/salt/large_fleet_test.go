@@ -27,19 +27,19 @@ const (
 	everyLinux = "G@kernel:Linux"
 )
 
-// fleetScene starts one job for each of its targets.
-type fleetScene struct {
+// fleetScenario starts one job for each of its targets.
+type fleetScenario struct {
 	name        string
 	targets     []string
 	isScheduled bool // the jobs are due together; otherwise spctl starts them
 	hasBatches  bool // so all machines are pinged first
 	killsLeader bool // as they are due
-	isPartlyOff bool // a quarter of the minions is off; such scenes come last
+	isPartlyOff bool // a quarter of the minions is off; such scenarios come last
 }
 
 var (
-	fourJobs    = []string{everyID, everyID, everyLinux, everyLinux}
-	fleetScenes = []fleetScene{
+	fourJobs       = []string{everyID, everyID, everyLinux, everyLinux}
+	fleetScenarios = []fleetScenario{
 		{name: "glob", targets: []string{everyID}},
 		{name: "grain", targets: []string{everyLinux}},
 		{name: "batches", targets: []string{everyID}, hasBatches: true},
@@ -57,9 +57,9 @@ type largeFleet struct {
 	up   int // minions that are running
 }
 
-// This test measures when the last command of a start begins, and what the start costs Salt. Each scene has a new
+// This test measures when the last command of a start begins, and what the start costs Salt. Each scenario has a new
 // cluster, so no wrapper waits before it. The baseline is the faster of two calls of "salt '*' cmd.run", before and
-// after. SALT_OLD names a directory with other programs, which then play each scene too.
+// after. SALT_OLD names a directory with other programs, which then play each scenario too.
 func TestLargeFleet(t *testing.T) {
 	if os.Getenv("SALT_BENCH") == "" {
 		t.Skip("takes both cores for minutes: make bench-salt")
@@ -72,10 +72,10 @@ func TestLargeFleet(t *testing.T) {
 		t.Run(strconv.Itoa(size), func(t *testing.T) {
 			salt := saltrig.Start(t, saltrig.Options{Masters: 1, Minions: size})
 			fleet := &largeFleet{salt: salt, bus: recordBus(t, salt, salt.Masters[0]), up: size}
-			for _, scene := range fleetScenes {
+			for _, scenario := range fleetScenarios {
 				for _, build := range slices.Sorted(maps.Keys(builds)) {
-					t.Run(scene.name+"/"+build, func(t *testing.T) {
-						fleet.play(startCluster(t, salt, "", nil, builds[build]), scene)
+					t.Run(scenario.name+"/"+build, func(t *testing.T) {
+						fleet.play(startCluster(t, salt, "", nil, builds[build]), scenario)
 					})
 				}
 			}
@@ -93,8 +93,8 @@ func linkOldPrograms(dir string) (rig.Binaries, error) {
 	return bin, errors.Join(errs...)
 }
 
-func (f *largeFleet) play(e *testEnv, scene fleetScene) {
-	for scene.isPartlyOff && f.up > len(f.salt.Minions)*3/4 {
+func (f *largeFleet) play(e *testEnv, scenario fleetScenario) {
+	for scenario.isPartlyOff && f.up > len(f.salt.Minions)*3/4 {
 		f.up--
 		e.must(f.salt.Kill(f.salt.Minions[f.up].Name))
 	}
@@ -104,29 +104,29 @@ func (f *largeFleet) play(e *testEnv, scene fleetScene) {
 	eventsBefore := len(f.waitUntilIdle(e))
 	start := time.Now().UTC().Truncate(time.Second).Add(19 * time.Second)
 	jobs := map[string]map[string]any{}
-	for i, targets := range scene.targets {
+	for i, targets := range scenario.targets {
 		job := map[string]any{"command": stampCommand(stamps), "targets": targets}
 		if targets == everyLinux {
 			job["target_type"] = "compound"
 		}
-		if scene.hasBatches {
+		if scenario.hasBatches {
 			job["batch_size"] = f.up / 2
 		}
-		if scene.isScheduled {
+		if scenario.isScheduled {
 			job["schedule"] = scheduleAt(start)
 		}
 		jobs[fmt.Sprint("fleet-", i)] = job
 	}
 	e.writeJobs("fleet", jobs)
 	leader := e.leader()
-	if scene.isScheduled {
+	if scenario.isScheduled {
 		time.Sleep(time.Until(start))
 	} else {
 		start = time.Now()
 		e.must(exec.CommandContext(e.ctx, e.cluster.Bin.CLI, "--addr", "http://"+leader.Addr+":8888",
 			"start", "fleet-0").Run())
 	}
-	if scene.killsLeader {
+	if scenario.killsLeader {
 		e.must(leader.Stop(syscall.SIGKILL, 10*time.Second))
 	}
 

@@ -4,6 +4,7 @@ package salt
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -159,6 +160,44 @@ func TestStandbyWrapperStopsAfterNodegroupIsRedefined(t *testing.T) {
 			env.must(env.cluster.StopAll())
 		})
 	}
+}
+
+// heldStandbyScript starts the wrapper %[2]s. A standby wrapper first waits for the file %[1]s/go.
+const heldStandbyScript = `#!/bin/sh
+if [ "$1" = wait ]; then
+  echo "$3" >> %[1]s/held
+  for i in $(seq 200); do [ -e %[1]s/go ] || sleep 0.1; done
+fi
+exec %[2]s "$@"
+`
+
+// A standby wrapper can't see a reload that comes before it listens to its minion. So the call that starts it proves
+// nothing about the machine's role.
+func TestMachineThatLosesRoleWhileItsWrapperStartsRunsNothing(t *testing.T) {
+	t.Parallel()
+	env := newTestEnv(t, nil, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	env.setStandbyWrappers(true)
+	dir := env.cluster.Dir
+	script := filepath.Join(dir, "held.sh")
+	env.must(os.WriteFile(script, fmt.Appendf(nil, heldStandbyScript, dir, env.cluster.Bin.Wrapper), 0o755))
+	now := time.Now().UTC()
+	env.writeJobs("billing", map[string]map[string]any{"billing": {
+		"schedule": scheduleAt(now.Add(25 * time.Second)), "targets": "m* and not G@duty:none", "target_type": "compound",
+		"command": env.loggingCommand(), "wrapper_path": script,
+	}})
+	env.must(rig.WaitFor(env.ctx, time.Minute, "the wrapper of m1", func() error {
+		if held, err := os.ReadFile(filepath.Join(dir, "held")); !bytes.Contains(held, []byte("m1\n")) {
+			return errors.Join(err, errors.New("it hasn't been started"))
+		}
+		return nil
+	}))
+
+	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m1", "grains.setval", "duty", "none")
+	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m1", "saltutil.refresh_pillar", "wait=True")
+	env.must(os.WriteFile(filepath.Join(dir, "go"), nil, 0o644))
+
+	env.assertScheduledRunsExecuteOn("billing", now, 1, "m2")
+	env.must(env.cluster.StopAll())
 }
 
 // assertScheduledRunsExecuteOn waits until count runs of job have ended that were scheduled after from. Each must have

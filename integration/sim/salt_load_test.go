@@ -9,9 +9,10 @@ import (
 // realCallCost is what one more minion adds to a start in "make bench-salt", where all minions share two cores.
 const realCallCost = 70 * time.Millisecond
 
-// A start may cost each minion one call for each distinct expression, however slow Salt is. A new leader asks again.
+// However slow Salt is, a start costs each minion one call for its wrapper. Jobs share a waiting wrapper, which adds
+// one question for each distinct expression about grains or pillar. A new leader asks again.
 // If no wrapper connects within silence_to_ping, the launch is repeated, and a ping then finds each minion's master.
-func TestStartCostsEachMinionOneCallPerExpression(t *testing.T) {
+func TestSaltCallsForEachMinion(t *testing.T) {
 	glob, grain, pillar := "m*", "G@role:db", "I@role:db"
 	for name, test := range map[string]struct {
 		machines    int
@@ -21,14 +22,14 @@ func TestStartCostsEachMinionOneCallPerExpression(t *testing.T) {
 		maxCalls    float64       // for each minion
 		maxDelay    time.Duration // of the last command
 	}{
-		"one grain":        {40, []string{grain, grain}, "", false, 1, time.Second},
-		"grain, pillar":    {40, []string{grain, pillar, grain}, "", false, 2, time.Second},
+		"one grain":        {40, []string{grain, grain}, "", false, 2, time.Second},
+		"grain, pillar":    {40, []string{grain, pillar, grain}, "", false, 3, time.Second},
 		"glob, grain":      {80, []string{glob, glob, grain, grain}, "", false, 2, time.Second},
 		"a killed leader":  {80, []string{glob, glob, grain, grain}, "", true, 3, 15 * time.Second},
-		"two to ask again": {60, []string{grain, pillar, grain}, "", true, 4, 20 * time.Second},
+		"two to ask again": {60, []string{grain, pillar, grain}, "", true, 5, 20 * time.Second},
 		"not prepared":     {80, []string{grain}, "splay: 1s", false, 1, 8 * time.Second},
 		"silent for 6 s":   {120, []string{grain}, "splay: 1s", false, 2, 12 * time.Second},
-		"pinged first":     {80, []string{grain}, "batch_size: 80", false, 2, 10 * time.Second},
+		"pinged first":     {80, []string{grain}, "batch_size: 80", false, 3, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newBurstPlan(1)

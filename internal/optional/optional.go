@@ -4,7 +4,6 @@ package optional
 
 import (
 	"context"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -34,11 +33,4 @@ type MachineLocator interface {
 // StreamingJudge is a Prestarter that reports each confirmation as it arrives, so a silent minion holds up no other.
 type StreamingJudge interface {
 	JudgeEach(ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string)) error
-}
-
-// SummoningJudge is a Prestarter that can confirm a match with the call that starts a standby wrapper.
-type SummoningJudge interface {
-	SummonAndJudge(
-		ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration, onConfirmed func(string),
-	) error
 }

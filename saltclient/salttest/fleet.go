@@ -215,7 +215,6 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 				continue
 			}
 			ret = f.execute(id, p)
-			ret.Stdout = f.printedAnswer(id, master, p) + ret.Stdout
 		}
 		f.sendReturn(id, master, p.ID, ret)
 	}

@@ -68,27 +68,16 @@ func (f *Fleet) newJob(id, master string, p *saltclient.Publication) Job {
 	return Job{Publication: p, Minion: id, Wrappers: wrappers, Reply: reply}
 }
 
-// printedAnswer returns the beginning of the output of a job that asks whether the minion matches, or else "".
+// printedAnswer returns the output of a job that asks whether the minion matches, or else "".
 func (f *Fleet) printedAnswer(id, master string, p *saltclient.Publication) string {
 	if terms, ok := stringList(p.Kwargs["tgt"]); ok && p.Function == "match.compound" {
 		question := saltclient.TargetExpression{Type: "compound", Text: terms}
 		return strconv.FormatBool(f.matchesMinionLocalData(id, master, question))
 	}
-	command, _ := p.Kwargs["cmd"].(string)
-	found := answerPattern.FindStringSubmatch(command)
-	switch {
-	case found == nil:
-		return ""
-	case f.matchesMinionLocalData(id, master, compoundOfLiterals(found[1])):
-		return "True\n"
-	default:
-		return "False\n"
-	}
+	return ""
 }
 
 var (
-	answerPattern = regexp.MustCompile(
-		`^/bin/sh -c 'echo \$0; exec "\$@"' {{ salt\['match\.compound'\]\(\[(.*?)\]\) }} `)
 	flagPattern = regexp.MustCompile(` --(id|token|urls|place|window|spread) '?([^' {]+)`)
 	// bundlePartPattern matches the launches of a bundle that share a condition. It captures their table by minion,
 	// and the condition's terms.
