@@ -207,7 +207,7 @@ func (w *world) checkResultOfMember(run *roleRun, target *targetHistory, hasRun 
 	copies := w.salt.copiesDuring(run, target.machine, from, to)
 	state := target.latest.State
 
-	// docs/salt.md: "While a machine's masters fail, its last check or run counts instead."
+	// docs/salt.md: "While a machine's masters fail, Saltpeter relies on its last check or run."
 	if hasRun && !slices.Contains(copies.own, wantedRole) && w.salt.didAllMastersAnswer(from, to) {
 		w.history.failf("targets", "%s ran on %s, whose own copies are %v", run.id, target.machine, copies.own)
 	}

@@ -269,7 +269,7 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 	for _, machine := range slices.Sorted(maps.Keys(byMachine)) {
 		r := byMachine[machine]
 		// docs/recovery.md: "If a command is still running, its real result appears in the run later, except after
-		// --foreign. That sends no message"
+		// --foreign. The late result sends no message"
 		isAbandoned := slices.ContainsFunc(j.restores, period{s.first().began, r.at}.contains)
 		if r.outcome.isFailure() && !(r.outcome == off && mayIgnoreOff) && !isAbandoned && j.mayEndAt(s, r) > t {
 			failures = append(failures, r)
