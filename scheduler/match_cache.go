@@ -43,15 +43,13 @@ type targetMatchCacheEntry struct {
 	failed       bool      // whether the last query failed with a temporary error
 	failingSince time.Time // when queries began to fail; zero unless failed is true
 
-	// confirming lets the tasks of the expression take turns, so that one question serves all of them.
-	confirming chan struct{}
 	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
 	// question to each machine. They are used only for expressions that depend on that data.
 	confirmed, asked map[string]matchQuestion
 	// toAsk lists the machines whose launches need a confirmation. requestedAt is when the last launch did.
 	toAsk       []string
 	requestedAt time.Time
-	// confirmedAt is the start of the last successful confirmation by all machines, or zero if there was none.
+	// confirmedAt is when all machines with a standby wrapper were last asked successfully, or zero.
 	confirmedAt time.Time
 	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
 	confirmFailed bool
@@ -94,8 +92,7 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 	if p.matches[key] == nil {
 		p.matches[key] = &targetMatchCacheEntry{
-			confirming: make(chan struct{}, 1),
-			byMembers:  map[prefetchKey]cachedMatch{}, byJob: map[string]cachedMatch{},
+			byMembers: map[prefetchKey]cachedMatch{}, byJob: map[string]cachedMatch{},
 			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{},
 		}
 	}

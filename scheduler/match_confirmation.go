@@ -16,9 +16,9 @@ import (
 // such an expression itself. A launch that goes straight to a standby wrapper bypasses that check, so the prefetcher
 // asks the machines in advance to confirm the match.
 //
-// A standby wrapper ends when its minion reloads that data, but it misses a reload that comes while it starts. So a
-// confirmation counts only for wrappers that were already connected when the machine was asked. It also counts only
-// until a nodegroup in the expression is redefined.
+// A standby wrapper ends when its minion reloads that data, but it misses a reload during its own startup. So a
+// confirmation is valid only for wrappers that were already connected when the machine was asked, and only until a
+// nodegroup in the expression is redefined.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
@@ -31,8 +31,8 @@ const (
 	unconfirmedRetryInterval = 30 * time.Second
 	// confirmationWait is how long a launch waits for the next confirmation, before it goes to Salt instead.
 	confirmationWait = 5 * time.Second
-	// questionInterval is how long machines are collected for the next question.
-	questionInterval = 2 * fallbackInterval
+	// questionInterval is how often the machines whose new wrappers have connected are asked.
+	questionInterval = 2 * time.Second
 )
 
 // matchQuestion records when a machine was asked to confirm its match.
@@ -66,27 +66,40 @@ func (p *targetPrefetcher) recordNewStandby(machine string) {
 }
 
 // isCurrentLocked reports whether a question is younger than maxAge, and is about the machine's newest wrapper and
-// today's nodegroups.
+// the current nodegroup definitions.
 func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets string, maxAge time.Duration) bool {
 	return time.Since(q.at) < maxAge && q.targets == targets && q.connections >= p.connected[machine].number
 }
 
-// confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer, and all that have one now and
-// then. It returns true if it should be called again, because other wrappers have yet to connect.
+// confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers are expected, for at most
+// standbyConnectTime. The calls overlap, so that a silent machine delays no other.
+func (p *targetPrefetcher) confirmAsStandbysConnect(
+	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wrapperPath := prestarter.Place(job)
+	isExpected := func(m saltpeter.ResolvedMachine) bool { return p.expectsStandby(m.Machine, wrapperPath) }
+	for range standbyConnectTime/questionInterval + 1 {
+		isLast := !slices.ContainsFunc(matched, isExpected)
+		wg.Go(func() { p.confirmMatchOnMinions(ctx, prestarter, job, matched) })
+		if isLast || !sleep.For(ctx, questionInterval) {
+			return
+		}
+	}
+}
+
+// confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer. Every
+// grainsConfirmationInterval, it asks all machines that have a standby wrapper.
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
-) (expectsWrappers bool) {
-	p.mu.Lock()
-	entry := p.entryLocked(targetExpressionCacheKey(job))
-	p.mu.Unlock()
-	entry.confirming <- struct{}{}
-	defer func() { <-entry.confirming }()
-
+) {
 	var machines []string
 	for _, m := range matched {
 		machines = append(machines, m.Machine)
 	}
 	p.mu.Lock()
+	entry := p.entryLocked(targetExpressionCacheKey(job))
 	asksAll := time.Since(entry.confirmedAt) > grainsConfirmationInterval
 	if asksAll { // including the machines that only other jobs have
 		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
@@ -94,9 +107,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	p.mu.Unlock() // Waiters calls recordNewStandby
 	wrapperPath := prestarter.Place(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
-		lacksStandby := !p.leader.options.Waiters.Waits(machine, wrapperPath)
-		expectsWrappers = expectsWrappers || (lacksStandby && p.wasStandbyJustStarted(machine, wrapperPath))
-		return lacksStandby
+		return !p.leader.options.Waiters.Waits(machine, wrapperPath)
 	})
 
 	p.mu.Lock()
@@ -104,21 +115,23 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	start := time.Now()
 	targets := p.expandedTargets(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
-		question, maxAge := entry.asked[machine], unconfirmedRetryInterval
-		if answered, isConfirmed := entry.confirmed[machine]; isConfirmed {
-			question, maxAge = answered, maxGrainsConfirmationAge
-		}
-		wasJustAsked := p.isCurrentLocked(entry.asked[machine], machine, targets, prefetchLeadTime)
-		return wasJustAsked || (!asksAll && p.isCurrentLocked(question, machine, targets, maxAge))
+		return !asksAll && p.isCurrentLocked(entry.confirmed[machine], machine, targets, maxGrainsConfirmationAge)
 	})
-	entry.confirmFailed = len(machines) > 0 && p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil
-	if asksAll && len(machines) > 0 && !entry.confirmFailed {
-		entry.confirmedAt = start
-		isOld := func(_ string, q matchQuestion) bool { return start.Sub(q.at) > prefetchLeadTime }
-		maps.DeleteFunc(entry.asked, isOld)
-		maps.DeleteFunc(entry.confirmed, isOld)
+	entry.confirmFailed = entry.confirmFailed && len(machines) > 0
+	machines = slices.DeleteFunc(machines, func(machine string) bool {
+		return p.isCurrentLocked(entry.asked[machine], machine, targets, unconfirmedRetryInterval)
+	})
+	if len(machines) == 0 {
+		return
 	}
-	return expectsWrappers && !entry.confirmFailed
+
+	entry.confirmFailed = p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil
+	if asksAll && !entry.confirmFailed {
+		entry.confirmedAt = start
+		isExpired := func(_ string, q matchQuestion) bool { return time.Since(q.at) > maxFallbackAge }
+		maps.DeleteFunc(entry.asked, isExpired)
+		maps.DeleteFunc(entry.confirmed, isExpired)
+	}
 }
 
 // askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. Those that
@@ -219,7 +232,7 @@ func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 				}
 			})
 		}
-		sleep.For(ctx, questionInterval)
+		sleep.For(ctx, 2*fallbackInterval)
 	})
 }
 

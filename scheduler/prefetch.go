@@ -176,12 +176,11 @@ func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask
 
 	// The jobs share their target expression, so any of them can be used to find the machines.
 	matched, ok := p.resolveTargets(ctx, task, slices.Collect(maps.Values(task.jobs))[0])
-	<-p.semaphore // a machine that is off makes the rest slow, without any load
+	<-p.semaphore // the rest mostly waits for machines
 	if !ok {
 		return
 	}
 
-	start := time.Now()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for wrapperPath, job := range task.jobs {
@@ -194,14 +193,12 @@ func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask
 			machines := p.selectStandbyStarts(ctx, wrapperPath, matched)
 			wg.Go(func() { p.summon(ctx, prestarter, job, machines, connectSpread(machines)) })
 		}
-		if prestarter.Judged(job) {
-			wg.Go(func() {
-				for p.confirmMatchOnMinions(ctx, prestarter, job, matched) && startsStandbys {
-					if time.Since(start) >= standbyConnectTime || !sleep.For(ctx, questionInterval) {
-						return
-					}
-				}
-			})
+		switch {
+		case !prestarter.Judged(job):
+		case startsStandbys:
+			wg.Go(func() { p.confirmAsStandbysConnect(ctx, prestarter, job, matched) })
+		default:
+			p.confirmMatchOnMinions(ctx, prestarter, job, matched)
 		}
 	}
 }

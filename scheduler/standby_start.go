@@ -20,7 +20,7 @@ const (
 	// standbyReportTime is how long a new leader postpones starting wrappers. By then, those that already wait have
 	// reconnected and been reported. Otherwise each election would add a wrapper to every machine.
 	standbyReportTime = 3 * time.Second
-	// standbyConnectTime is how long a launch waits for a standby wrapper that is being started.
+	// standbyConnectTime is how long a launch or a question waits for a standby wrapper that is being started.
 	standbyConnectTime = prefetchLeadTime
 	// congestedConnectTime replaces standbyConnectTime if handshakes have queued within recentCongestion.
 	recentCongestion     = maxStandbyConnectSpread + 2*time.Second
@@ -92,12 +92,15 @@ func (p *targetPrefetcher) summon(
 	}
 }
 
-// wasStandbyJustStarted reports whether Salt has accepted, or is still being sent, a recent call to start the wrapper.
-func (p *targetPrefetcher) wasStandbyJustStarted(machine, wrapperPath string) bool {
+// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected.
+func (p *targetPrefetcher) expectsStandby(machine, wrapperPath string) bool {
+	if p.leader.options.Waiters.Waits(machine, wrapperPath) {
+		return false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
-	return b != nil && !b.hasFailed && time.Since(b.startedAt) < standbyConnectTime
+	return b != nil && time.Since(b.startedAt) < standbyConnectTime
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.

@@ -29,6 +29,14 @@ func (f *fakeStandbys) Waits(machine, place string) bool {
 	return ok && place == "here"
 }
 
+// start connects a new standby wrapper on the machine.
+func (f *fakeStandbys) start(machine string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.harness.sched.StandbyStarted(machine)
+	f.connected[machine] = true
+}
+
 func (*fakeStandbys) AwaitFirstReports(context.Context) {}
 
 func (*fakeStandbys) Renew(context.Context, string, []string) {}
@@ -86,7 +94,7 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines [
 		<-ctx.Done() // a minion that doesn't match stays silent
 		return nil, nil
 	}
-	return []string{"b"}, nil
+	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool { return machine != "b" }), nil
 }
 
 func (f *fakeLauncher) Summon(_ context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
@@ -323,9 +331,9 @@ func TestMachineIsAskedOnceAfterItsWrapperHasConnected(t *testing.T) {
 		losesRole  bool // while its wrapper starts
 		want       string
 	}{
-		"quick":      {46200 * time.Millisecond, false, "+46.500 judge b for j\n+60 hand 10 to b"},
-		"slow":       {58200 * time.Millisecond, false, "+58.500 judge b for j\n+60 hand 10 to b"},
-		"loses role": {46200 * time.Millisecond, true, "+46.500 judge b for j"},
+		"quick":      {46200 * time.Millisecond, false, "+47 judge b for j\n+60 hand 10 to b"},
+		"slow":       {58200 * time.Millisecond, false, "+59 judge b for j\n+60 hand 10 to b"},
+		"loses role": {46200 * time.Millisecond, true, "+47 judge b for j"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -336,10 +344,7 @@ func TestMachineIsAskedOnceAfterItsWrapperHasConnected(t *testing.T) {
 				time.Sleep(test.connectsAt)
 
 				h.launcher.isDemoted.Store(test.losesRole)
-				h.sched.StandbyStarted("b")
-				standbys.mu.Lock()
-				standbys.connected["b"] = true
-				standbys.mu.Unlock()
+				standbys.start("b")
 				time.Sleep(20 * time.Second)
 
 				if got := drainLogLines(h, "judge", "hand"); got != test.want {
@@ -348,6 +353,55 @@ func TestMachineIsAskedOnceAfterItsWrapperHasConnected(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Only machine a has a waiting wrapper at first, and its minion hangs.
+func TestSilentMachineDelaysNoOtherConfirmation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{"a": true})
+		h.targetByGrain()
+		h.launcher.isDemoted.Store(true)
+		defer h.depose()
+		h.lead()
+		time.Sleep(46 * time.Second)
+
+		h.launcher.isDemoted.Store(false)
+		standbys.start("b")
+		time.Sleep(20 * time.Second)
+
+		if got, want := drainLogLines(h, "hand"), "+60 hand 10 to b"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// The wrapper of b exits between two runs. Salt starts the next one, and fails after a's question, but before b's.
+func TestLastConfirmationIsUsedIfSaltFailsDuringPrefetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		h.targetByGrain()
+		job := *h.model.jobs["j"].job
+		job.Schedule.Min = "*/10"
+		h.model.putJob(&job, time.Now().Unix())
+		defer h.depose()
+		h.lead()
+		time.Sleep(15 * time.Minute)
+		standbys.mu.Lock()
+		delete(standbys.connected, "b")
+		standbys.mu.Unlock()
+		time.Sleep(5*time.Minute - prefetchLeadTime + time.Second)
+		h.model.drainLog()
+
+		h.launcher.mu.Lock()
+		h.launcher.confirmFault, h.launcher.publishFault = "down", "salt is down"
+		h.launcher.mu.Unlock()
+		standbys.start("b")
+		time.Sleep(20 * time.Second)
+
+		if got, want := drainLogLines(h, "hand"), "+1200 hand 20 to b"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }
 
 func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {

@@ -59,7 +59,7 @@ type largeFleet struct {
 
 // This test measures when the last command of a start begins, and what the start costs Salt. Each scenario has a new
 // cluster, so no wrapper waits before it. The baseline is the faster of two calls of "salt '*' cmd.run", before and
-// after. SALT_OLD names a directory with other programs, which then play each scenario too.
+// after. SALT_OLD names a directory with other programs, which then run each scenario too.
 func TestLargeFleet(t *testing.T) {
 	if os.Getenv("SALT_BENCH") == "" {
 		t.Skip("takes both cores for minutes: make bench-salt")

@@ -182,8 +182,8 @@ func TestMachineThatLosesRoleWhileItsWrapperStartsRunsNothing(t *testing.T) {
 	env.must(os.WriteFile(script, fmt.Appendf(nil, heldStandbyScript, dir, env.cluster.Bin.Wrapper), 0o755))
 	now := time.Now().UTC()
 	env.writeJobs("billing", map[string]map[string]any{"billing": {
-		"schedule": scheduleAt(now.Add(25 * time.Second)), "targets": "m* and not G@duty:none", "target_type": "compound",
-		"command": env.loggingCommand(), "wrapper_path": script,
+		"schedule": scheduleAt(now.Add(25 * time.Second)), "command": env.loggingCommand(), "wrapper_path": script,
+		"targets": "m* and not G@duty:none", "target_type": "compound",
 	}})
 	env.must(rig.WaitFor(env.ctx, time.Minute, "the wrapper of m1", func() error {
 		if held, err := os.ReadFile(filepath.Join(dir, "held")); !bytes.Contains(held, []byte("m1\n")) {
