@@ -126,7 +126,9 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	}
 
 	entry.confirmFailed = p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil
-	if asksAll && !entry.confirmFailed {
+	if entry.confirmFailed {
+		p.leader.newStandbys.add(machines) // their pending launches may now use older evidence
+	} else if asksAll {
 		entry.confirmedAt = start
 		isExpired := func(_ string, q matchQuestion) bool { return time.Since(q.at) > maxFallbackAge }
 		maps.DeleteFunc(entry.asked, isExpired)

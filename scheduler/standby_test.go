@@ -631,6 +631,30 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 	}
 }
 
+// The new leader's question hangs until a second after the tick, and so does the publish of the launch.
+func TestLaunchGoesToStandbyWrapperOnceQuestionHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		defer h.depose()
+		h.targetByGrain()
+		h.lead()
+		time.Sleep(65 * time.Second)
+		h.depose()
+		h.launcher.mu.Lock()
+		h.launcher.confirmFault, h.launcher.publishFault = "hang", "hang"
+		h.launcher.mu.Unlock()
+		time.Sleep(41 * time.Second)
+		h.model.drainLog()
+
+		h.lead()
+		time.Sleep(30 * time.Second)
+
+		if got, want := drainLogLines(h, "hand"), "+121 hand 20 to a b"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 // While all masters are down, jobs keep running on time on machines with standby wrappers, even under a new leader.
 // Without standby wrappers, the runs end as launch-failed.
 func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
