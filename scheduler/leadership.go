@@ -31,7 +31,7 @@ type leaderTermState struct {
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
 	prefetcher    *targetPrefetcher
-	// newStandbys queues the machines on which a standby (pre-started) wrapper has just connected.
+	// newStandbys queues the machines whose standby wrappers may have become usable.
 	newStandbys *inbox[string]
 
 	// wrapperlessLaunches waits for the goroutines that follow commands without a wrapper. These goroutines may outlive

@@ -49,7 +49,7 @@ type targetMatchCacheEntry struct {
 	// toAsk lists the machines whose launches need a confirmation. requestedAt is when the last launch did.
 	toAsk       []string
 	requestedAt time.Time
-	// confirmedAt is when all machines with a standby wrapper were last asked successfully, or zero.
+	// confirmedAt is the start of the last successful periodic question (see grainsConfirmationInterval), or zero.
 	confirmedAt time.Time
 	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
 	confirmFailed bool

@@ -25,7 +25,7 @@ const (
 	// match a job's target expression.
 	grainsConfirmationInterval = 8 * time.Minute
 	// maxGrainsConfirmationAge is how long to trust a machine's confirmation that its Salt grains or pillar data match
-	// a job. While the launcher is unresponsive, the limit is maxFallbackAge instead.
+	// a job. While the launcher is unresponsive, older confirmations are used too.
 	maxGrainsConfirmationAge = 10 * time.Minute
 	// unconfirmedRetryInterval is how often a machine with a standby wrapper is asked again if it hasn't confirmed.
 	unconfirmedRetryInterval = 30 * time.Second
