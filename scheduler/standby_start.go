@@ -8,8 +8,8 @@ import (
 )
 
 // A standby wrapper is started on a machine before a job is due. It connects to the cluster and waits for launches, so
-// the job starts without delay. If a standby wrapper doesn't connect, the leader waits longer and longer before it
-// tries that machine again.
+// the job starts without delay. If a standby wrapper doesn't connect, the leader waits a while before it tries that
+// machine again.
 
 const (
 	// maxStandbyConnectSpread is the longest period over which newly started wrappers stagger their first connections.
@@ -29,7 +29,7 @@ const (
 
 // standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine.
 // Attempts fail if the machine is down, or if its version of the wrapper has no standby mode.
-var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
+var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute}
 
 // standbyWrapperKey identifies a standby wrapper. wrapperPath is where the wrapper is installed on the machine.
 type standbyWrapperKey struct{ machine, wrapperPath string }

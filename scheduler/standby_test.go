@@ -617,7 +617,9 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			for i := 2; i <= 6; i++ {
 				want += fmt.Sprintf("\n+%d hand %d to b", 60*i, 10*i)
 			}
-			if got := drainLogLines(h, "hand"); got != want {
+			// If a question fails just at the tick, the launch may be sent twice. Only one start is granted.
+			lines := slices.Compact(strings.Split(drainLogLines(h, "hand"), "\n"))
+			if got := strings.Join(lines, "\n"); got != want {
 				t.Errorf("faults %s: unexpected dispatches:\n%s", faults, got)
 			}
 
@@ -746,15 +748,19 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 	})
 }
 
+// A machine that comes back must soon have a waiting wrapper again, but attempts mustn't come with every tick.
 func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newStandbyHarness(t, map[string]bool{"a": true})
 		defer h.depose()
 		h.lead()
-		time.Sleep(3 * time.Hour)
-		attempts := strings.Count(drainLogLines(h, "ring"), "ring b for j")
-		if attempts < 6 || attempts > 10 {
-			t.Errorf("%d prestart attempts in three hours, want 6 to 10", attempts)
+		time.Sleep(2 * time.Hour)
+		h.model.drainLog()
+
+		time.Sleep(time.Hour)
+
+		if attempts := strings.Count(drainLogLines(h, "ring"), "ring b for j"); attempts != 30 {
+			t.Errorf("%d attempts in the third hour, want one every two minutes", attempts)
 		}
 	})
 }
