@@ -186,7 +186,7 @@ func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []str
 		return err
 	}
 	p.ID = m.opts.QuestionID(machines) // a Salt job ID that no real launch uses
-	const viaAllMasters = true         // this job is not repeated soon
+	const viaAllMasters = true         // a repeat would come too late for the next start
 	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.

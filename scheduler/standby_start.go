@@ -92,7 +92,8 @@ func (p *targetPrefetcher) summon(
 	}
 }
 
-// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected.
+// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected. A
+// machine that needs a second attempt is probably off.
 func (p *targetPrefetcher) expectsStandby(machine, wrapperPath string) bool {
 	if p.leader.options.Waiters.Waits(machine, wrapperPath) {
 		return false
@@ -100,7 +101,7 @@ func (p *targetPrefetcher) expectsStandby(machine, wrapperPath string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
-	return b != nil && time.Since(b.startedAt) < standbyConnectTime
+	return b != nil && b.attempts == 1 && time.Since(b.startedAt) < standbyConnectTime
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.

@@ -375,6 +375,28 @@ func TestSilentMachineDelaysNoOtherConfirmation(t *testing.T) {
 	})
 }
 
+// Machine a is off, and is tried again at 225 s. The wrapper of b exits a second later.
+func TestMachineThatStaysOffDelaysNoPrefetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(220 * time.Second)
+		h.model.drainLog()
+
+		time.Sleep(6 * time.Second)
+		standbys.mu.Lock()
+		delete(standbys.connected, "b")
+		standbys.mu.Unlock()
+		time.Sleep(14 * time.Second)
+
+		if got, want := drainLogLines(h, "ring"), "+225 ring a for j\n+235 ring b for j"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 // The wrapper of b exits between two runs. Salt starts the next one, and fails after a's question, but before b's.
 func TestLastConfirmationIsUsedIfSaltFailsDuringPrefetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
