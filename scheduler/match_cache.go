@@ -46,11 +46,13 @@ type targetMatchCacheEntry struct {
 	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
 	// question to each machine. They are used only for expressions that depend on that data.
 	confirmed, asked map[string]matchQuestion
+	// awaited holds the machines that owe an answer, and since when. Only a new confirmation counts for them.
+	awaited map[string]time.Time
 	// toAsk lists the machines whose launches need a confirmation. requestedAt is when the last launch did.
 	toAsk       []string
 	requestedAt time.Time
-	// confirmedAt is the start of the last successful periodic question (see grainsConfirmationInterval), or zero.
-	confirmedAt time.Time
+	// askedAllAt is the start of the last successful periodic question (see grainsConfirmationInterval), or zero.
+	askedAllAt time.Time
 	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
 	confirmFailed bool
 }
@@ -93,7 +95,7 @@ func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 	if p.matches[key] == nil {
 		p.matches[key] = &targetMatchCacheEntry{
 			byMembers: map[prefetchKey]cachedMatch{}, byJob: map[string]cachedMatch{},
-			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{},
+			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, awaited: map[string]time.Time{},
 		}
 	}
 	return p.matches[key]

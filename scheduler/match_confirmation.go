@@ -19,13 +19,16 @@ import (
 // A standby wrapper ends when its minion reloads that data, but it misses a reload during its own startup. So a
 // confirmation is valid only for wrappers that were already connected when the machine was asked, and only until a
 // nodegroup in the expression is redefined.
+//
+// While Salt fails, a machine's last confirmation or run is used instead, unless the machine owes an answer. It does
+// if it hasn't confirmed when asked, or if Salt has started its wrapper during a prefetch of the expression.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
 	// match a job's target expression.
 	grainsConfirmationInterval = 8 * time.Minute
 	// maxGrainsConfirmationAge is how long to trust a machine's confirmation that its Salt grains or pillar data match
-	// a job. While the launcher is unresponsive, older confirmations are used too.
+	// a job. While Salt fails, the limit is maxFallbackAge instead.
 	maxGrainsConfirmationAge = 10 * time.Minute
 	// unconfirmedRetryInterval is how often a machine with a standby wrapper is asked again if it hasn't confirmed.
 	unconfirmedRetryInterval = 30 * time.Second
@@ -94,18 +97,22 @@ func (p *targetPrefetcher) confirmAsStandbysConnect(
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) {
+	wrapperPath := prestarter.Place(job)
 	var machines []string
-	for _, m := range matched {
-		machines = append(machines, m.Machine)
-	}
 	p.mu.Lock()
 	entry := p.entryLocked(targetExpressionCacheKey(job))
-	asksAll := time.Since(entry.confirmedAt) > grainsConfirmationInterval
+	for _, m := range matched {
+		machines = append(machines, m.Machine)
+		start := p.firstStartLocked(m.Machine, wrapperPath, standbyConnectTime)
+		if start != nil && start.isPublished && entry.confirmed[m.Machine].at.Before(start.startedAt) {
+			entry.awaited[m.Machine] = start.startedAt
+		}
+	}
+	asksAll := time.Since(entry.askedAllAt) > grainsConfirmationInterval
 	if asksAll { // including the machines that only other jobs have
 		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
 	}
 	p.mu.Unlock() // Waiters calls recordNewStandby
-	wrapperPath := prestarter.Place(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
 		return !p.leader.options.Waiters.Waits(machine, wrapperPath)
 	})
@@ -129,10 +136,11 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	if entry.confirmFailed {
 		p.leader.newStandbys.add(machines) // their pending launches may now use older evidence
 	} else if asksAll {
-		entry.confirmedAt = start
+		entry.askedAllAt = start
 		isExpired := func(_ string, q matchQuestion) bool { return time.Since(q.at) > maxFallbackAge }
 		maps.DeleteFunc(entry.asked, isExpired)
 		maps.DeleteFunc(entry.confirmed, isExpired)
+		maps.DeleteFunc(entry.awaited, func(_ string, at time.Time) bool { return time.Since(at) > maxFallbackAge })
 	}
 }
 
@@ -151,12 +159,15 @@ func (p *targetPrefetcher) askMachinesLocked(
 		if !question.at.Before(entry.confirmed[machine].at) {
 			entry.confirmed[machine] = question
 		}
+		if !question.at.Before(entry.awaited[machine]) {
+			delete(entry.awaited, machine)
+		}
 		p.answeredAt = time.Now()
 		p.leader.newStandbys.add([]string{machine})
 	}
 
 	p.mu.Unlock()
-	err := judgeEach(ctx, prestarter, job, machines, onConfirmed)
+	err := askEachMachine(ctx, prestarter, job, machines, onConfirmed)
 	p.mu.Lock()
 	if err != nil {
 		clear(entry.asked)
@@ -165,12 +176,13 @@ func (p *targetPrefetcher) askMachinesLocked(
 	for _, machine := range machines {
 		if entry.confirmed[machine].at.Before(question.at) {
 			delete(entry.confirmed, machine)
+			entry.awaited[machine] = question.at
 		}
 	}
 	return nil
 }
 
-func judgeEach(
+func askEachMachine(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, onConfirmed func(string),
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
@@ -265,28 +277,32 @@ func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltp
 	return targets
 }
 
-// machinesWithConfirmedMatch returns those of the machines whose confirmation is valid, or nil if none were asked
-// recently. cannotAsk is true if the launcher is failing. Older and outdated confirmations then count too.
+// machinesWithConfirmedMatch returns those of the machines whose confirmation is valid. While Salt fails, it adds those
+// with an older one, and returns as unknown the machines that have none and owe no answer.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(
 	job *saltpeter.Job, machines []string, hasPublishFailed bool,
-) (confirmed map[string]bool, cannotAsk bool) {
+) (confirmed map[string]bool, unknown []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	confirmed = make(map[string]bool, len(machines))
 	entry := p.matches[targetExpressionCacheKey(job)]
 	if entry == nil {
-		return nil, false
-	}
-	cannotAsk = hasPublishFailed || entry.confirmFailed || entry.isLauncherUnresponsive()
-	if cannotAsk && time.Since(entry.confirmedAt) > maxFallbackAge {
-		return nil, cannotAsk
+		return confirmed, nil
 	}
 
+	isSaltFailing := hasPublishFailed || entry.confirmFailed || entry.isLauncherUnresponsive()
 	targets := p.expandedTargets(job)
-	confirmed = make(map[string]bool, len(machines))
 	for _, machine := range machines {
-		question, wasConfirmed := entry.confirmed[machine]
-		confirmed[machine] = p.isCurrentLocked(question, machine, targets, maxGrainsConfirmationAge) ||
-			(cannotAsk && wasConfirmed && question.targets == targets)
+		question := entry.confirmed[machine]
+		_, owesAnswer := entry.awaited[machine]
+		switch {
+		case !isSaltFailing || owesAnswer:
+			confirmed[machine] = p.isCurrentLocked(question, machine, targets, maxGrainsConfirmationAge)
+		case time.Since(question.at) < maxFallbackAge:
+			confirmed[machine] = question.targets == targets
+		default:
+			unknown = append(unknown, machine)
+		}
 	}
-	return confirmed, cannotAsk
+	return confirmed, unknown
 }

@@ -191,7 +191,7 @@ func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
 		if startsStandbys && !picksFewOfMany {
 			machines := p.selectStandbyStarts(ctx, wrapperPath, matched)
-			wg.Go(func() { p.summon(ctx, prestarter, job, machines, connectSpread(machines)) })
+			wg.Go(func() { p.startStandbys(ctx, prestarter, job, machines, connectSpread(machines)) })
 		}
 		switch {
 		case !prestarter.Judged(job):

@@ -126,18 +126,18 @@ func (p *launchPublisher) holdAgain(part *saltpeter.Launch, targets []uint32) *s
 func (p *launchPublisher) useSaltTurn(ctx context.Context, part *saltpeter.Launch) {
 	leader := p.controller.leader
 	places := len(part.Targets)
-	var summoned []string
+	var started []string
 	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
 	if part = p.keepDueForSalt(part); part != nil && prestarter != nil && p.hasTimeToWait() {
-		summoned = slices.DeleteFunc(leader.silence.machinesWithSeveralLaunches(part), func(machine string) bool {
+		started = slices.DeleteFunc(leader.silence.machinesWithSeveralLaunches(part), func(machine string) bool {
 			return !leader.prefetcher.allowStandbyStartAttempt(machine, wrapperPath)
 		})
 		part = p.keepDueForSalt(part)
 	}
 	part = p.releaseToSalt(part)
 
-	onPublished := leader.saltQueue.beginPublish(places, len(summoned)+len(part.Targets))
-	leader.prefetcher.summon(ctx, prestarter, p.job, summoned, 0)
+	onPublished := leader.saltQueue.beginPublish(places, len(started)+len(part.Targets))
+	leader.prefetcher.startStandbys(ctx, prestarter, p.job, started, 0)
 	p.publishWithRetry(ctx, part, onPublished)
 }
 

@@ -109,22 +109,19 @@ func (p *launchPublisher) findConfirmedMachines(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) map[string]bool {
 	leader := p.controller.leader
-	found := make(map[string]bool, len(launch.Machines))
-	add := func(machines []string, hasPublishFailed bool) {
-		confirmed, cannotAsk := leader.prefetcher.machinesWithConfirmedMatch(p.job, machines, hasPublishFailed)
-		if confirmed == nil && cannotAsk {
-			confirmed = machinesThatCompletedLastRun(view, run)
-		}
-		for _, machine := range machines {
-			found[machine] = found[machine] || confirmed[machine]
+	confirmed, unknown := leader.prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, false)
+	if unreached := slices.Collect(maps.Keys(leader.silence.publishFailures(launch))); len(unreached) > 0 {
+		older, moreUnknown := leader.prefetcher.machinesWithConfirmedMatch(p.job, unreached, true)
+		maps.Copy(confirmed, older)
+		unknown = append(unknown, moreUnknown...)
+	}
+	if len(unknown) > 0 {
+		hasRun := machinesThatCompletedLastRun(view, run)
+		for _, machine := range unknown {
+			confirmed[machine] = hasRun[machine]
 		}
 	}
-
-	add(launch.Machines, false)
-	if unreached := leader.silence.publishFailures(launch); len(unreached) > 0 {
-		add(slices.Collect(maps.Keys(unreached)), true)
-	}
-	return found
+	return confirmed
 }
 
 // handToStandbyWrappers sends a launch at once. It returns the targets that definitely did not receive it.

@@ -36,10 +36,11 @@ type standbyWrapperKey struct{ machine, wrapperPath string }
 
 // standbyStartBackoff spaces out the attempts to start a standby wrapper on one machine.
 type standbyStartBackoff struct {
-	attempts  int
-	startedAt time.Time // of the last attempt
-	hasFailed bool
-	notBefore time.Time // earliest time for the next attempt
+	attempts    int
+	startedAt   time.Time // of the last attempt
+	isPublished bool      // a master has accepted it
+	hasFailed   bool
+	notBefore   time.Time // earliest time for the next attempt
 }
 
 // selectStandbyStarts returns the matched machines on which to start a standby wrapper now, and renews the wrappers
@@ -70,8 +71,8 @@ func connectSpread(machines []string) time.Duration {
 	return min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
 }
 
-// summon starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
-func (p *targetPrefetcher) summon(
+// startStandbys starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
+func (p *targetPrefetcher) startStandbys(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, spread time.Duration,
 ) {
 	if len(machines) == 0 {
@@ -82,26 +83,35 @@ func (p *targetPrefetcher) summon(
 	err := prestarter.Summon(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		for _, machine := range machines {
-			if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
-				b.hasFailed = true
-			}
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, machine := range machines {
+		if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
+			b.isPublished, b.hasFailed = err == nil, err != nil && ctx.Err() == nil
 		}
 	}
 }
 
-// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected. A
-// machine that needs a second attempt is probably off.
+// firstStartLocked returns the attempt to start a standby wrapper on a machine, or nil if it isn't younger than maxAge.
+// It ignores second attempts, because such a machine is probably off.
+func (p *targetPrefetcher) firstStartLocked(machine, wrapperPath string, maxAge time.Duration) *standbyStartBackoff {
+	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
+	if b == nil || b.attempts > 1 || time.Since(b.startedAt) >= maxAge {
+		return nil
+	}
+	return b
+}
+
+// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected.
 func (p *targetPrefetcher) expectsStandby(machine, wrapperPath string) bool {
 	if p.leader.options.Waiters.Waits(machine, wrapperPath) {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
-	return b != nil && b.attempts == 1 && time.Since(b.startedAt) < standbyConnectTime
+	return p.firstStartLocked(machine, wrapperPath, standbyConnectTime) != nil
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.
@@ -114,8 +124,8 @@ func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *sa
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, machine := range part.Machines {
-		b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
-		if b == nil || b.hasFailed || b.attempts > 1 || time.Since(b.startedAt) >= patience {
+		b := p.firstStartLocked(machine, wrapperPath, patience)
+		if b == nil || b.hasFailed {
 			continue
 		}
 		// A wrapper that has connected needs a moment to get its launches.

@@ -37,6 +37,12 @@ func (f *fakeStandbys) start(machine string) {
 	f.connected[machine] = true
 }
 
+func (f *fakeStandbys) disconnect(machine string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.connected, machine)
+}
+
 func (*fakeStandbys) AwaitFirstReports(context.Context) {}
 
 func (*fakeStandbys) Renew(context.Context, string, []string) {}
@@ -97,9 +103,16 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines [
 	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool { return machine != "b" }), nil
 }
 
-func (f *fakeLauncher) Summon(_ context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
+func (f *fakeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
 	f.model.logf("ring %s for %s", strings.Join(machines, " "), job.Name)
-	return nil
+	return f.injectFault(ctx, &f.publishFault)
+}
+
+// failCallsToMinions makes questions and publishes fail. Matches still work, because they only read a cache.
+func (f *fakeLauncher) failCallsToMinions(fault string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.confirmFault, f.publishFault = fault, fault
 }
 
 // newStandbyHarness returns a harness with standby wrappers, and a job that runs on machines a and b every minute.
@@ -386,9 +399,7 @@ func TestMachineThatStaysOffDelaysNoPrefetch(t *testing.T) {
 		h.model.drainLog()
 
 		time.Sleep(6 * time.Second)
-		standbys.mu.Lock()
-		delete(standbys.connected, "b")
-		standbys.mu.Unlock()
+		standbys.disconnect("b")
 		time.Sleep(14 * time.Second)
 
 		if got, want := drainLogLines(h, "ring"), "+225 ring a for j\n+235 ring b for j"; got != want {
@@ -397,31 +408,141 @@ func TestMachineThatStaysOffDelaysNoPrefetch(t *testing.T) {
 	})
 }
 
-// The wrapper of b exits between two runs. Salt starts the next one, and fails after a's question, but before b's.
-func TestLastConfirmationIsUsedIfSaltFailsDuringPrefetch(t *testing.T) {
+// The minion of b loses its role after the first run, but the masters still match it. Salt starts a new wrapper there
+// at 105 s, and fails before b has answered.
+func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
+	for name, prepare := range map[string]func(*harness){
+		"same leader": func(*harness) {},
+		"new leader": func(h *harness) {
+			h.depose()
+			h.lead()
+		},
+		"a glob job is due too": func(h *harness) {
+			other := newTestJob("k")
+			other.UseWrapper = true
+			h.model.putJob(other, time.Now().Unix())
+		},
+	} {
+		for _, fault := range []string{"hang", "down"} {
+			t.Run(name+"/"+fault, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+					h.targetByGrain()
+					defer h.depose()
+					h.lead()
+					time.Sleep(70 * time.Second)
+					standbys.disconnect("b")
+					prepare(h)
+					time.Sleep(36 * time.Second)
+
+					h.launcher.failCallsToMinions(fault)
+					standbys.start("b")
+					time.Sleep(3 * time.Minute)
+
+					if runs := h.runsCompletedOn("j", "b"); runs != 1 {
+						t.Errorf("b has run the job %d times, want only the first run", runs)
+					}
+				})
+			})
+		}
+	}
+}
+
+// runsCompletedOn counts the runs of a job that have succeeded on a machine.
+func (h *harness) runsCompletedOn(job, machine string) (count int) {
+	h.model.mu.Lock()
+	defer h.model.mu.Unlock()
+	for _, run := range h.model.runs {
+		for _, target := range run.targets {
+			if run.Job == job && target.Machine == machine && target.State == saltpeter.OK {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// Salt fails at 70 s, after the first run. The job must keep running on b, whatever happens to its wrapper.
+func TestGrainJobKeepsRunningWhileSaltFails(t *testing.T) {
+	reconnectAfterPrefetch := func(standbys *fakeStandbys) {
+		standbys.disconnect("b")
+		time.Sleep(40 * time.Second)
+		standbys.start("b")
+	}
+	for name, disturb := range map[string]func(*harness, *fakeStandbys){
+		"handover":        func(_ *harness, standbys *fakeStandbys) { standbys.start("b") },
+		"lost connection": func(_ *harness, standbys *fakeStandbys) { reconnectAfterPrefetch(standbys) },
+		"lost connection and new leader": func(h *harness, standbys *fakeStandbys) {
+			h.depose()
+			h.lead()
+			reconnectAfterPrefetch(standbys)
+		},
+	} {
+		for _, fault := range []string{"hang", "down"} {
+			t.Run(name+"/"+fault, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+					h.launcher.machines = []string{"b"}
+					h.targetByGrain()
+					defer h.depose()
+					end := time.After(2*time.Hour + 30*time.Second)
+					h.lead()
+					time.Sleep(70 * time.Second)
+
+					h.launcher.failCallsToMinions(fault)
+					disturb(h, standbys)
+					<-end
+
+					if runs := h.runsCompletedOn("j", "b"); runs != 120 {
+						t.Errorf("b has run the job %d times in two hours, want 120", runs)
+					}
+				})
+			})
+		}
+	}
+}
+
+// Machine b runs the job once, and doesn't confirm for its next wrapper. Salt fails before the second run.
+func TestLastRunDoesNotCoverMachineThatHasSinceNotConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(70 * time.Second)
+		h.launcher.isDemoted.Store(true)
+		standbys.start("b")
+		time.Sleep(40 * time.Second)
+
+		h.launcher.failCallsToMinions("down")
+		time.Sleep(3 * time.Minute)
+
+		if runs := h.runsCompletedOn("j", "b"); runs != 1 {
+			t.Errorf("b has run the job %d times, want only the first run", runs)
+		}
+	})
+}
+
+// A new leader asks a, and Salt fails before the wrapper of b has reconnected.
+func TestLastRunCoversMachineThatNewLeaderHasNotAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, standbys := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
 		h.targetByGrain()
-		job := *h.model.jobs["j"].job
-		job.Schedule.Min = "*/10"
-		h.model.putJob(&job, time.Now().Unix())
 		defer h.depose()
 		h.lead()
-		time.Sleep(15 * time.Minute)
-		standbys.mu.Lock()
-		delete(standbys.connected, "b")
-		standbys.mu.Unlock()
-		time.Sleep(5*time.Minute - prefetchLeadTime + time.Second)
-		h.model.drainLog()
+		time.Sleep(65 * time.Second)
+		h.depose()
+		standbys.disconnect("b")
+		time.Sleep(41 * time.Second)
+		h.lead()
+		time.Sleep(time.Second)
 
-		h.launcher.mu.Lock()
-		h.launcher.confirmFault, h.launcher.publishFault = "down", "salt is down"
-		h.launcher.mu.Unlock()
+		h.launcher.failCallsToMinions("down")
 		standbys.start("b")
 		time.Sleep(20 * time.Second)
 
-		if got, want := drainLogLines(h, "hand"), "+1200 hand 20 to b"; got != want {
-			t.Errorf("got %q, want %q", got, want)
+		if runs := h.runsCompletedOn("j", "b"); runs != 2 {
+			t.Errorf("b has run the job %d times, want 2", runs)
 		}
 	})
 }
@@ -664,9 +785,7 @@ func TestLaunchGoesToStandbyWrapperOnceQuestionHasFailed(t *testing.T) {
 		h.lead()
 		time.Sleep(65 * time.Second)
 		h.depose()
-		h.launcher.mu.Lock()
-		h.launcher.confirmFault, h.launcher.publishFault = "hang", "hang"
-		h.launcher.mu.Unlock()
+		h.launcher.failCallsToMinions("hang")
 		time.Sleep(41 * time.Second)
 		h.model.drainLog()
 
