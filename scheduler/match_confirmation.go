@@ -20,8 +20,8 @@ import (
 // confirmation is valid only for wrappers that were already connected when the machine was asked, and only until a
 // nodegroup in the expression is redefined.
 //
-// While Salt fails, a machine's last confirmation or run is used instead, unless the machine owes an answer. It does
-// if it hasn't confirmed when asked, or if Salt has started its wrapper during a prefetch of the expression.
+// While Salt fails, a machine's last confirmation or run is used instead, unless the machine owes an answer. A machine
+// owes an answer if it didn't confirm when asked, or if a prefetch finds that Salt has just started its wrapper.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
@@ -74,22 +74,38 @@ func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets str
 	return time.Since(q.at) < maxAge && q.targets == targets && q.connections >= p.connected[machine].number
 }
 
-// confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers are expected, for at most
+// confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers may connect, for at most
 // standbyConnectTime. The calls overlap, so that a silent machine delays no other.
 func (p *targetPrefetcher) confirmAsStandbysConnect(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wrapperPath := prestarter.Place(job)
-	isExpected := func(m saltpeter.ResolvedMachine) bool { return p.expectsStandby(m.Machine, wrapperPath) }
 	for range standbyConnectTime/questionInterval + 1 {
-		isLast := !slices.ContainsFunc(matched, isExpected)
+		hasRecentStart := p.recordRecentStarts(job, prestarter.Place(job), matched)
 		wg.Go(func() { p.confirmMatchOnMinions(ctx, prestarter, job, matched) })
-		if isLast || !sleep.For(ctx, questionInterval) {
+		if !hasRecentStart || !sleep.For(ctx, questionInterval) {
 			return
 		}
 	}
+}
+
+// recordRecentStarts records that the machines on which Salt has just started a wrapper owe an answer. It reports
+// whether there has been any recent attempt, even one that Salt hasn't accepted.
+func (p *targetPrefetcher) recordRecentStarts(
+	job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
+) (hasRecentStart bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.entryLocked(targetExpressionCacheKey(job))
+	for _, m := range matched {
+		start := p.recentStartLocked(m.Machine, wrapperPath, standbyConnectTime)
+		hasRecentStart = hasRecentStart || start != nil
+		if start != nil && start.isPublished && entry.confirmed[m.Machine].at.Before(start.startedAt) {
+			entry.awaited[m.Machine] = start.startedAt
+		}
+	}
+	return hasRecentStart
 }
 
 // confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer. Every
@@ -97,22 +113,18 @@ func (p *targetPrefetcher) confirmAsStandbysConnect(
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) {
-	wrapperPath := prestarter.Place(job)
 	var machines []string
-	p.mu.Lock()
-	entry := p.entryLocked(targetExpressionCacheKey(job))
 	for _, m := range matched {
 		machines = append(machines, m.Machine)
-		start := p.firstStartLocked(m.Machine, wrapperPath, standbyConnectTime)
-		if start != nil && start.isPublished && entry.confirmed[m.Machine].at.Before(start.startedAt) {
-			entry.awaited[m.Machine] = start.startedAt
-		}
 	}
+	p.mu.Lock()
+	entry := p.entryLocked(targetExpressionCacheKey(job))
 	asksAll := time.Since(entry.askedAllAt) > grainsConfirmationInterval
 	if asksAll { // including the machines that only other jobs have
 		machines = append(machines, withoutMatched(slices.Sorted(maps.Keys(entry.confirmed)), matched)...)
 	}
 	p.mu.Unlock() // Waiters calls recordNewStandby
+	wrapperPath := prestarter.Place(job)
 	machines = slices.DeleteFunc(machines, func(machine string) bool {
 		return !p.leader.options.Waiters.Waits(machine, wrapperPath)
 	})

@@ -92,10 +92,10 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 				defer inFlight.Delete(key)
 				// If no job has run yet, hardly any wrapper can be waiting.
 				if p.hadRuns && p.leader.clock.now() < standbyReportTime {
-					p.runTask(ctx, task, withoutStandbyStarts)
+					p.runTask(ctx, &wg, task, withoutStandbyStarts)
 					sleep.For(ctx, standbyReportTime-p.leader.clock.now())
 				}
-				p.runTask(ctx, task, withStandbyStarts)
+				p.runTask(ctx, &wg, task, withStandbyStarts)
 			})
 		}
 	})
@@ -166,8 +166,10 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 const withStandbyStarts, withoutStandbyStarts = true, false
 
 // runTask prepares for the jobs in the given task. It finds their machines, starts wrappers there in advance, and has
-// the machines confirm their match as those wrappers connect.
-func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask, startsStandbys bool) {
+// the machines confirm their match as those wrappers connect. That continues in wg, and delays no later prefetch.
+func (p *targetPrefetcher) runTask(
+	ctx context.Context, wg *sync.WaitGroup, task *targetPrefetchTask, startsStandbys bool,
+) {
 	select {
 	case p.semaphore <- struct{}{}:
 	case <-ctx.Done():
@@ -181,8 +183,6 @@ func (p *targetPrefetcher) runTask(ctx context.Context, task *targetPrefetchTask
 		return
 	}
 
-	var wg sync.WaitGroup
-	defer wg.Wait()
 	for wrapperPath, job := range task.jobs {
 		prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 		if prestarter == nil || currentPath != wrapperPath {

@@ -94,24 +94,13 @@ func (p *targetPrefetcher) startStandbys(
 	}
 }
 
-// firstStartLocked returns the attempt to start a standby wrapper on a machine, or nil if it isn't younger than maxAge.
-// It ignores second attempts, because such a machine is probably off.
-func (p *targetPrefetcher) firstStartLocked(machine, wrapperPath string, maxAge time.Duration) *standbyStartBackoff {
-	b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
-	if b == nil || b.attempts > 1 || time.Since(b.startedAt) >= maxAge {
-		return nil
+// recentStartLocked returns the last attempt to start a standby wrapper on a machine if it is younger than maxAge.
+// Otherwise it returns nil.
+func (p *targetPrefetcher) recentStartLocked(machine, wrapperPath string, maxAge time.Duration) *standbyStartBackoff {
+	if b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]; b != nil && time.Since(b.startedAt) < maxAge {
+		return b
 	}
-	return b
-}
-
-// expectsStandby reports whether a standby wrapper has lately been started on the machine, and hasn't connected.
-func (p *targetPrefetcher) expectsStandby(machine, wrapperPath string) bool {
-	if p.leader.options.Waiters.Waits(machine, wrapperPath) {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.firstStartLocked(machine, wrapperPath, standbyConnectTime) != nil
+	return nil
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.
@@ -124,8 +113,8 @@ func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *sa
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, machine := range part.Machines {
-		b := p.firstStartLocked(machine, wrapperPath, patience)
-		if b == nil || b.hasFailed {
+		b := p.recentStartLocked(machine, wrapperPath, patience)
+		if b == nil || b.hasFailed || b.attempts > 1 {
 			continue
 		}
 		// A wrapper that has connected needs a moment to get its launches.
@@ -154,6 +143,7 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 	step := min(backoff.attempts, len(standbyStartBackoffs)-1) // the last delay repeats
 	backoff.notBefore = time.Now().Add(standbyStartBackoffs[step])
 	backoff.startedAt = time.Now()
+	backoff.isPublished = false
 	backoff.attempts++
 	return true
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // fakeStandbys implements StandbyWrappers with simulated standby wrappers.
@@ -105,7 +106,9 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines [
 
 func (f *fakeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
 	f.model.logf("ring %s for %s", strings.Join(machines, " "), job.Name)
-	return f.injectFault(ctx, &f.publishFault)
+	err := f.injectFault(ctx, &f.publishFault)
+	sleep.For(ctx, time.Duration(f.summonDelay.Load()))
+	return err
 }
 
 // failCallsToMinions makes questions and publishes fail. Matches still work, because they only read a cache.
@@ -347,6 +350,7 @@ func TestMachineIsAskedOnceAfterItsWrapperHasConnected(t *testing.T) {
 		"quick":      {46200 * time.Millisecond, false, "+47 judge b for j\n+60 hand 10 to b"},
 		"slow":       {58200 * time.Millisecond, false, "+59 judge b for j\n+60 hand 10 to b"},
 		"loses role": {46200 * time.Millisecond, true, "+47 judge b for j"},
+		"was off":    {106200 * time.Millisecond, false, "+107 judge b for j\n+120 hand 20 to b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -409,13 +413,19 @@ func TestMachineThatStaysOffDelaysNoPrefetch(t *testing.T) {
 }
 
 // The minion of b loses its role after the first run, but the masters still match it. Salt starts a new wrapper there
-// at 105 s, and fails before b has answered.
+// 15 s before a run, and fails before b has answered.
 func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
 	for name, prepare := range map[string]func(*harness){
 		"same leader": func(*harness) {},
 		"new leader": func(h *harness) {
 			h.depose()
 			h.lead()
+		},
+		"slow master": func(h *harness) { h.launcher.summonDelay.Store(int64(3 * time.Second)) },
+		"second attempt": func(h *harness) {
+			h.launcher.failCallsToMinions("down")
+			time.Sleep(time.Minute)
+			h.launcher.failCallsToMinions("")
 		},
 		"a glob job is due too": func(h *harness) {
 			other := newTestJob("k")
@@ -428,6 +438,11 @@ func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
 					h.targetByGrain()
+					h.launcher.onPublish = func(launch *saltpeter.Launch) {
+						for _, machine := range launch.Machines {
+							go h.model.setTargetState(launch.Run, machine, saltpeter.Unmatched)
+						}
+					}
 					defer h.depose()
 					h.lead()
 					time.Sleep(70 * time.Second)
@@ -502,23 +517,20 @@ func TestGrainJobKeepsRunningWhileSaltFails(t *testing.T) {
 	}
 }
 
-// Machine b runs the job once, and doesn't confirm for its next wrapper. Salt fails before the second run.
+// Machine a runs the job once through Salt, and doesn't confirm afterwards. Salt fails before the second run.
 func TestLastRunDoesNotCoverMachineThatHasSinceNotConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
 		h.targetByGrain()
 		defer h.depose()
 		h.lead()
-		time.Sleep(70 * time.Second)
-		h.launcher.isDemoted.Store(true)
-		standbys.start("b")
-		time.Sleep(40 * time.Second)
+		time.Sleep(110 * time.Second)
 
 		h.launcher.failCallsToMinions("down")
 		time.Sleep(3 * time.Minute)
 
-		if runs := h.runsCompletedOn("j", "b"); runs != 1 {
-			t.Errorf("b has run the job %d times, want only the first run", runs)
+		if runs := h.runsCompletedOn("j", "a"); runs != 1 {
+			t.Errorf("a has run the job %d times, want only the first run", runs)
 		}
 	})
 }
@@ -605,10 +617,10 @@ func TestMachineIsAskedAsSoonAsItHasNewWrapper(t *testing.T) {
 		h.sched.StandbyStarted("b")
 		time.Sleep(30 * time.Second)
 
-		// The launch at 80 s may come before or after the answer.
+		// The launch at 70 s may come before or after the answer.
 		got := drainLogLines(h, "judge", "hand")
-		if !strings.Contains(got, "+80 judge b") || !strings.Contains(got, "+90 hand") {
-			t.Errorf("got\n%s\nwant a question at 80 s, and a launch to the waiting wrapper at 90 s", got)
+		if !strings.Contains(got, "+70 judge b") || !strings.Contains(got, "+80 hand") {
+			t.Errorf("got\n%s\nwant a question at 70 s, and a launch to the waiting wrapper at 80 s", got)
 		}
 	})
 }
