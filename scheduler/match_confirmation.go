@@ -21,7 +21,7 @@ import (
 // nodegroup in the expression is redefined.
 //
 // While Salt fails, a machine's last confirmation or run is used instead, unless the machine owes an answer. A machine
-// owes an answer if it didn't confirm when asked, or if a prefetch finds that Salt has just started its wrapper.
+// owes an answer if it didn't confirm when asked, or if Salt started its wrapper shortly before the job was due.
 
 const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data

@@ -80,7 +80,7 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
-	// inFlight holds the tasks that are being prefetched. It keeps queries from piling up while Salt hangs.
+	// inFlight holds the tasks that are being prefetched. It keeps match queries from piling up while Salt hangs.
 	var inFlight sync.Map
 	p.upcoming.consume(ctx, func(due []*upcomingTick) {
 		p.pruneUnusedCacheEntries()
@@ -166,7 +166,8 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 const withStandbyStarts, withoutStandbyStarts = true, false
 
 // runTask prepares for the jobs in the given task. It finds their machines, starts wrappers there in advance, and has
-// the machines confirm their match as those wrappers connect. That continues in wg, and delays no later prefetch.
+// the machines confirm their match as those wrappers connect. The starts and questions run in the background,
+// tracked by wg, so they delay no later prefetch.
 func (p *targetPrefetcher) runTask(
 	ctx context.Context, wg *sync.WaitGroup, task *targetPrefetchTask, startsStandbys bool,
 ) {
