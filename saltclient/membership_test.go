@@ -176,6 +176,30 @@ func TestConfirmationFailsOnlyIfNoMasterWorks(t *testing.T) {
 	})
 }
 
+// A dead master leaves a publish unanswered, but a ping fails at once because there is no event bus. A new leader's
+// jobs wait for that error before they use their last runs.
+func TestConfirmationFailsAtOnceIfMastersAreKnownToBeDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		for _, master := range s.masters {
+			fake := master.(*salttest.FakeMaster)
+			fake.InjectFault(salttest.Fault{Ops: []string{"ping"}, Err: saltclient.ErrUnreachable})
+			fake.InjectFault(salttest.Fault{Ops: []string{"publish", "health"}, Hang: true})
+		}
+		job := compoundJob("G@role:db")
+		if _, err := s.Judge(t.Context(), job, []string{"db1"}); err == nil {
+			t.Fatal("the first question has succeeded")
+		}
+		start := time.Now()
+
+		_, err := s.Judge(t.Context(), job, []string{"db1"})
+
+		if took := time.Since(start); err == nil || took > 5*time.Second {
+			t.Errorf("Judge = %v after %s, want an error within 5 s", err, took)
+		}
+	})
+}
+
 // A minion answers a question through only one master, but keeps a pillar for each.
 func TestPillarFromAnyMasterConfirms(t *testing.T) {
 	for _, master := range []string{"one", "two"} {

@@ -121,8 +121,9 @@ func (m *Masters) JudgeEach(
 	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
 ) error {
 	e := jobTargetExpression(job)
-	// Through salt-api, the polls for a question's answers would take the runners that matches need.
-	if m.canAsk(m.expand(e)) && !m.usesAPI() {
+	// Through salt-api, the polls for a question's answers would take the runners that matches need. If all masters are
+	// down, a ping fails sooner.
+	if m.canAsk(m.expand(e)) && !m.usesAPI() && m.hasWorkingMaster() {
 		return m.confirmMatch(ctx, e, machines, onConfirmed)
 	}
 	confirmed, err := m.confirmByPing(ctx, e, machines, onConfirmed)
@@ -132,6 +133,10 @@ func (m *Masters) JudgeEach(
 		}
 	}
 	return err
+}
+
+func (m *Masters) hasWorkingMaster() bool {
+	return slices.ContainsFunc(m.allConnections(), (*masterConnection).isWorking)
 }
 
 // confirmMatch sends a question about e through all masters, which costs each minion one call. It waits for as long as
@@ -156,7 +161,7 @@ func (m *Masters) confirmMatch(
 		}
 	})
 	switch {
-	case !hasAnswer && !slices.ContainsFunc(m.allConnections(), (*masterConnection).isWorking):
+	case !hasAnswer && !m.hasWorkingMaster():
 		return cmp.Or(err, errNoMasterAccepted)
 	case !hasAnswer:
 		return err
