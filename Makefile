@@ -28,7 +28,7 @@ LESS_GC := GOGC=400 GOMEMLIMIT=1GiB
 PROGRAMS := ./cmd/saltpeter ./cmd/spctl ./cmd/sp_wrapper
 VERSION ?= $(shell deploy/version)
 GOBUILD = go build -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(VERSION)"
-GOLANGCI_VERSION := v2.15.0
+GOLANGCI_VERSION := v2.16.0
 GOLANGCI := bin/tools/$(GOLANGCI_VERSION)/golangci-lint
 UI := integration/ui
 

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 60
     # The tests inject faults into their own networks and disks, so they need root, namespaces and loop devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --volume /dev:/dev
     steps:
       - uses: actions/checkout@v6
@@ -26,4 +26,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: integration/ui/package.json
       - run: .ci/run

@@ -12,7 +12,7 @@ jobs:
     timeout-minutes: 45
     # The machine is emulated, so it needs no KVM. mmdebstrap needs privileges to mount file systems in the new disk.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     env:
       INSTALL_MISSING: "1"

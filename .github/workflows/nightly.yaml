@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300 # longer than the targets' own limits, which print where a test hangs
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init
     env:
       ARGUMENTS: ${{ matrix.arguments }}

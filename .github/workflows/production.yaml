@@ -12,7 +12,7 @@ jobs:
     timeout-minutes: 100
     # The hosts are containers. Their disks are overlay mounts, which can't be stored on this container's own overlay.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --cgroupns host --volume /var/tmp
     env:
       INSTALL_MISSING: "1"

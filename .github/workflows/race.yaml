@@ -11,7 +11,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: golang:1.26-bookworm # has Python, which some tests need
+      image: golang:1.27-bookworm # has Python, which some tests need
       options: --privileged # for the tests of ptrace and users
     steps:
       - uses: actions/checkout@v6

@@ -18,7 +18,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # The newest patch release, as in the tests. go.mod names the oldest, which lacks the security fixes.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: make packages
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/packages/*

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 120
     # The quickstart's test needs namespaces and overlay mounts.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     env:
       INSTALL_MISSING: "1"

@@ -22,6 +22,7 @@ func TestPreviewWaitsBrieflyForStalledUpload(t *testing.T) {
 		handler := newServer(t, n).Handler(server.OriginNetwork)
 		srv := &http.Server{Handler: handler, ReadTimeout: time.Minute}
 		go func() { _ = srv.Serve(ln) }()
+		defer time.Sleep(time.Second) // net/http lingers on a connection whose request it hasn't read to the end
 		defer srv.Close()
 		stalled, err := host.Dial(t.Context(), "node:80")
 		if err != nil {

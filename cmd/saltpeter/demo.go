@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo"
+	"github.com/syscollective/saltpeter/internal/flaghelp"
 )
 
 // runDemo implements "saltpeter demo", which runs three nodes with sample jobs on this host until Ctrl-C. It returns
@@ -18,7 +19,7 @@ func runDemo(args []string) int {
 		printStdout(
 			"saltpeter demo runs three nodes with sample jobs and a week of sample history, until Ctrl-C.\n"+
 				"It needs no Salt, because this host simulates the machines, and it leaves nothing behind.\n\n%s",
-			fs.FlagUsages())
+			flaghelp.Format(fs))
 	}
 	if code, ok := parseFlags(fs, args); !ok {
 		return code

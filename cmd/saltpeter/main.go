@@ -24,6 +24,7 @@ import (
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/dnscache"
+	"github.com/syscollective/saltpeter/internal/flaghelp"
 )
 
 // Exit codes.
@@ -72,7 +73,7 @@ func runMain() int {
 			"Other uses, each with --help:\n"+
 			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
 			"  saltpeter recover   make this stopped node the only member of its cluster, "+
-			"after the majority is permanently lost\n", fs.FlagUsages())
+			"after the majority is permanently lost\n", flaghelp.Format(fs))
 	}
 	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code

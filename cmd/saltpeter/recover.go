@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/flaghelp"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -31,7 +32,7 @@ func runRecover(args []string) int {
 			"saltpeter recover makes this host's stopped node the only member of its cluster, "+
 				"after most members are permanently lost.\n"+
 				"If its log is damaged, the node keeps the state before the damage.\n"+
-				"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
+				"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", flaghelp.Format(fs))
 	}
 	if code, ok := parseFlags(fs, args); !ok {
 		return code

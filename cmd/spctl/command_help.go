@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/syscollective/saltpeter/internal/flaghelp"
 )
 
 // commandGroup is a titled list of commands in a help text.
@@ -116,7 +118,7 @@ func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 func formatFlags(flags *pflag.FlagSet, width int) string {
 	// pflag can wrap too, but exceeds the width after a long word. So take its unwrapped lines and wrap them here.
 	var b strings.Builder
-	for line := range strings.Lines(flags.FlagUsages()) {
+	for line := range strings.Lines(flaghelp.Format(flags)) {
 		// A line looks like "  -o, --output string   table, wide, json". The description follows the wide gap.
 		_, afterName, _ := strings.Cut(line, "--")
 		_, description, _ := strings.Cut(afterName, "  ")

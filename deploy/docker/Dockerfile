@@ -1,7 +1,7 @@
 # Builds the image from a checkout, without Go on the host. Run make image, or (also with podman and buildah):
 #   docker build -f deploy/docker/Dockerfile -t saltpeter .
 # The nodes need nothing from the base image. Its shell is there for `launcher: local` and for operators.
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -3,6 +3,7 @@ package saltstate
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
 )
@@ -157,20 +158,22 @@ func (s *rawState) hasChangesDespiteFailure(module string) bool {
 	// The output may hold the results of other states, as it does for an orchestration step. Search it at any depth
 	// for a state that changed something.
 	hideAll := func(string) string { return "" } // none of the nested text is shown
-	dec := json.NewDecoder(bytes.NewReader(s.Changes))
-	dec.UseNumber()
+	tokens := jsontext.NewDecoder(bytes.NewReader(s.Changes), json.DefaultOptionsV1())
 	for {
-		token, err := dec.Token()
+		token, err := tokens.ReadToken()
 		if err != nil {
 			return false
 		}
-		key, _ := token.(string)
-		if !strings.Contains(key, keySeparator) {
+		key := token.String()
+		if !strings.Contains(key, keySeparator) || tokens.PeekKind() != '{' {
 			continue
 		}
 
+		value, err := tokens.ReadValue()
+		dec := json.NewDecoder(bytes.NewReader(value))
+		dec.UseNumber()
 		var nested rawState
-		if dec.Decode(&nested) != nil {
+		if err != nil || dec.Decode(&nested) != nil {
 			continue
 		}
 		result, isNotable := nested.toResult(key, hideAll)

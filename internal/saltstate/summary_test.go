@@ -263,6 +263,12 @@ func TestSummarize(t *testing.T) {
 			want: "changed salt.state a\nfailed salt.state a: Bad", wantCode: ExitStateFailed,
 		},
 		{
+			name: "orchestration step with a text that looks like a state's key",
+			stdout: answerOf(state("salt.state", "a", 0, `"result": false, "comment": "Bad", "changes": {"ret": {`+
+				`"web-1": {"note": "no a_|-b", `+state("x.y", "b", 0, changed)+`}}}`)),
+			want: "changed salt.state a\nfailed salt.state a: Bad", wantCode: ExitStateFailed,
+		},
+		{
 			name: "orchestration step that fails without changes",
 			stdout: answerOf(state("salt.state", "a", 0, `"result": false, "comment": "Bad", "changes": {"ret": {`+
 				`"web-1": {`+state("x.y", "b", 0, unchanged)+", "+

@@ -1,6 +1,6 @@
 # One image for a Salt master with a Saltpeter node, and for minions. Its argument selects the role.
 #   docker build -f deploy/docker/salt/Dockerfile -t saltpeter-salt .
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

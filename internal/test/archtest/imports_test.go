@@ -89,14 +89,14 @@ var allowedImports = map[string][]string{
 	"app/internal/statecheck": {"fsm", "internal/outlog", "internal/sleep"},
 
 	"cmd/saltpeter": {"cmd/saltpeter/internal/demo", "app", "app/member", "config",
-		"internal/buildinfo", "internal/dnscache", "internal/units", "integration/crash/seams"},
+		"internal/buildinfo", "internal/dnscache", "internal/units", "internal/flaghelp", "integration/crash/seams"},
 	"cmd/saltpeter/internal/demo": {"api", "api/client", "config", "fsm", "internal/backup", "internal/cronexpr",
 		"internal/entry", "internal/keys", "internal/match", "internal/outlog", "internal/plain", "internal/saltstate",
 		"internal/sleep", "internal/zones"},
 	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
 		"internal/cronexpr", "internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep",
 		"internal/suggest", "internal/units", "internal/fileutil", "internal/bounded", "internal/saltstate",
-		"internal/jsonyaml", "internal/sets", "internal/accounts"},
+		"internal/jsonyaml", "internal/sets", "internal/accounts", "internal/flaghelp"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 
