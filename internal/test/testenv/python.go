@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -18,7 +19,12 @@ func ForEachSaltPython(t *testing.T, test func(t *testing.T, python string)) {
 			if _, err := os.Stat(python); err != nil {
 				python = RequireProgram(t, name)
 			}
-			test(t, python)
+			// A program in PATH may be a version manager's script, which fails in a command's own environment.
+			interpreter, err := exec.Command(python, "-c", "import sys; print(sys.executable, end='')").Output()
+			if err != nil {
+				t.Fatalf("run %s: %v", python, err)
+			}
+			test(t, string(interpreter))
 		})
 	}
 }
