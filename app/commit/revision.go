@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -166,7 +167,7 @@ func prepareDefinitions(
 	digests = make([]saltpeter.JobDigest, len(jobs))
 	var newDefinitions [][]byte
 	for i, j := range jobs {
-		enc, err := j.Encode()
+		enc, err := cronexpr.KeepStoredCalendars(j, view.Revision().Jobs, view.Definition).Encode()
 		if err != nil {
 			return nil, nil, err
 		}

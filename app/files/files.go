@@ -13,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
@@ -202,6 +203,7 @@ func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 		if j.Name != job {
 			continue
 		}
+		j = cronexpr.KeepStoredCalendars(j, []saltpeter.JobDigest{{Name: job, Digest: definition}}, f.Definition)
 		if enc, err := j.Encode(); err == nil && saltpeter.DigestOf(enc) == definition {
 			return j.Source
 		}

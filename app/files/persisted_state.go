@@ -126,7 +126,7 @@ func (f *Files) diffOrUpdateBaseline(c *configComparison) (baselineUpdated bool,
 	if !c.files.OK() {
 		return false, nil
 	}
-	newDigests, err := fileDigests(c.files)
+	newDigests, err := fileDigests(c.files, c.active, f.Definition)
 	if err != nil {
 		return false, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/jsonkeys"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
@@ -28,7 +29,7 @@ func (p Pusher) previewPush(view *fsm.View, files *config.Result, req api.Config
 	if err != nil {
 		return out, err
 	}
-	newDigests, err := fileDigests(files)
+	newDigests, err := fileDigests(files, active, view.Definition)
 	if err != nil {
 		return out, err
 	}
@@ -88,12 +89,13 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 		if !found || !known {
 			continue
 		}
-		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
+		newJob := cronexpr.KeepStoredCalendars(files.Jobs[index], view.Revision().Jobs, view.Definition)
+		keys, err := changedJobKeys(oldJob.Job, newJob)
 		if err != nil {
 			return err
 		}
 		out.Keys[name] = keys
-		out.Details[name] = describeJobChange(oldJob.Job, files.Jobs[index], keys, showCommands)
+		out.Details[name] = describeJobChange(oldJob.Job, newJob, keys, showCommands)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ var allowedImports = map[string][]string{
 
 	"app/peer": {"api", "cluster", "internal/sleep"},
 	"app/commit": {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep",
-		"internal/uuid", "scheduler", "internal/plain", "internal/settingsview"},
+		"internal/uuid", "scheduler", "internal/plain", "internal/settingsview", "internal/cronexpr"},
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep", "internal/sets"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
