@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // mondaysOfGo126 is how 3ee0a09, built with Go 1.26, stores the 1,001 Mondays from 2070-01-06.
@@ -18,7 +20,7 @@ const mondaysOfGo126 = "mondays(packed:7NQxCgQxCIVhVywsc4QcJUfb3HwR1kYmAxYDU_xfF
 
 func TestLargeCalendarChangesItsJobOnlyIfDaysDiffer(t *testing.T) {
 	for mondays, wantSame := range map[int]bool{1001: true, 1002: false} {
-		t.Run(fmt.Sprint(mondays), func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
 			startWithFiles(t, dir, map[string]string{
 				"jobs.yaml": "saltpeter_config: {calendars: {mondays: mondays.ics}}\n" +
@@ -47,13 +49,24 @@ func TestLargeCalendarChangesItsJobOnlyIfDaysDiffer(t *testing.T) {
 			if err != nil || (len(preview.Changes.Changed) == 0) != wantSame {
 				t.Errorf("preview = %+v, %v; want no changed job: %v", preview.Changes, err, wantSame)
 			}
-			committer := &commit.Committer{
-				Roster: commit.NodeDirectory{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
+
+			// The job is due twice before the next leader activates the files.
+			time.Sleep(49 * time.Hour)
+			roster := commit.NodeDirectory{State: store.Store}
+			committer := &commit.Committer{Roster: roster, Members: store, Proposer: store, Wall: time.Now}
+			state := func(term uint64) scheduler.ReplicatedState { return committer.Leadership(term) }
+			leader := ClusterLeadership{
+				Leadership: committer.Leadership(1), Roster: roster, Begins: true,
+				Scheduler: scheduler.New(scheduler.Options{State: state, Wall: time.Now}),
 			}
-			leader := committer.Leadership(1)
-			next, err := leader.PutDefinitions(t.Context(), leader.Envelope(), files.Jobs)
-			if err != nil || (next[0].Digest == digest) != wantSame {
-				t.Errorf("PutDefinitions = %v, %v; want the digest %v: %v", next, err, digest, wantSame)
+			if err := leader.Activate(t.Context(), files, 0, ""); err != nil {
+				t.Fatal(err)
+			}
+			if next := leader.Active().Jobs[0].Digest; (next == digest) != wantSame {
+				t.Errorf("the job's digest went from %v to %v, want the same: %v", digest, next, wantSame)
+			}
+			if skips := store.View().Skips("j"); (len(skips) == 0) != wantSame {
+				t.Errorf("skips = %+v, want none: %v", skips, wantSame)
 			}
 		})
 	}
