@@ -106,6 +106,21 @@ func (w *world) roleRunsByJob(view *fsm.View) map[string][]*roleRun {
 	return byJob
 }
 
+// possibleLastRuns returns those of a job's earlier runs that may have been its last when run was matched, newest
+// first. Later runs can overtake a run that waits for a master. An empty run means that there may have been none.
+func possibleLastRuns(earlier []*roleRun, run *roleRun) (last []*roleRun) {
+	for _, r := range slices.Backward(earlier) {
+		if r.matchedAt.After(run.matchedAt) {
+			continue
+		}
+		last = append(last, r)
+		if r.matchedAt.Before(run.matchedAt.Add(-matchLeadTime)) {
+			return last
+		}
+	}
+	return append(last, &roleRun{})
+}
+
 // checkTargets compares the machines of each run with what the masters and minions knew.
 func (w *world) checkTargets(view *fsm.View) {
 	hasRun := map[targetKey]bool{}
@@ -120,10 +135,13 @@ func (w *world) checkTargets(view *fsm.View) {
 
 	for _, runs := range w.roleRunsByJob(view) {
 		for i, run := range runs {
+			last := possibleLastRuns(runs[:i], run)
 			for _, machine := range w.plan.machines {
-				w.checkExcludedMachine(run, machine, i > 0 && runs[i-1].has(machine))
-				if i > 0 && runs[i-1].targets == run.targets && runs[i-1].has(machine) {
-					w.checkFormerMember(runs[i-1], run, machine)
+				hasMachine := func(r *roleRun) bool { return r.has(machine) }
+				w.checkExcludedMachine(run, machine, slices.ContainsFunc(last, hasMachine))
+				differs := func(r *roleRun) bool { return r.targets != run.targets || !r.has(machine) }
+				if !slices.ContainsFunc(last, differs) {
+					w.checkFormerMember(last[0], run, machine)
 				}
 				if run.byMachine[machine] != nil {
 					w.checkResultOfMember(run, run.byMachine[machine], hasRun[targetKey{run.id, machine}])
