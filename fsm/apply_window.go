@@ -3,9 +3,9 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/unicode15"
 )
 
 // A window is a period in which starts are skipped. It is either maintenance or a job's pause. Its scope says what it
@@ -247,7 +247,7 @@ func describeWindow(w *saltpeter.Window) string {
 
 	text := fmt.Sprintf("%s of %s", kind, w.Scope)
 	if w.Name != "" {
-		text += " " + strconv.Quote(w.Name)
+		text += " " + unicode15.Quote(w.Name)
 	}
 	if w.Actor != "" {
 		text += " by " + w.Actor

@@ -7,14 +7,13 @@ package jobparams
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/unicode15"
 )
 
 // InvalidParam describes a job parameter that is unknown, invalid or missing.
@@ -35,10 +34,9 @@ func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 			return &InvalidParam{Message: name + " is not a parameter of the job", Hint: hint}
 		}
 		value := values[name]
-		anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
-		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, '\x00') {
+		if !unicode15.Matches(`^(?:`+pattern+`)$`, value) || strings.ContainsRune(value, '\x00') {
 			return &InvalidParam{
-				Message: fmt.Sprintf("%s=%q is not allowed", name, value),
+				Message: name + "=" + unicode15.Quote(value) + " is not allowed",
 				Hint:    "the whole value must match " + pattern,
 			}
 		}
