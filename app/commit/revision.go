@@ -10,7 +10,6 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -167,7 +166,7 @@ func prepareDefinitions(
 	digests = make([]saltpeter.JobDigest, len(jobs))
 	var newDefinitions [][]byte
 	for i, j := range jobs {
-		enc, err := cronexpr.KeepStoredCalendars(j, view.Revision().Jobs, view.Definition).Encode()
+		enc, err := j.Encode()
 		if err != nil {
 			return nil, nil, err
 		}

@@ -8,7 +8,6 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -102,10 +101,9 @@ func (c ClusterLeadership) Activate(
 // have missed scheduled times while there was no leader. The scheduler needs the new schedules to decide which of those
 // times to skip.
 func (c ClusterLeadership) activateBeforeSchedulerStarts(ctx context.Context, rev *commit.Revision) error {
-	view := c.Roster.State.View()
 	schedules := make(map[string]saltpeter.Schedule, len(rev.Files.Jobs))
 	for _, j := range rev.Files.Jobs {
-		schedules[j.Name] = cronexpr.KeepStoredCalendars(j, view.Revision().Jobs, view.Definition).Schedule
+		schedules[j.Name] = j.Schedule
 	}
 	newSchedule := func(job string) (schedule saltpeter.Schedule, exists bool) {
 		schedule, exists = schedules[job]

@@ -11,7 +11,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // configDigests summarizes a configuration, so that it can be compared with another one. It maps each job's name to a
@@ -33,13 +32,11 @@ func revisionDigests(r *saltpeter.Revision) (configDigests, error) {
 }
 
 // fileDigests returns the digests of the jobs, settings and maintenance windows in parsed configuration files. The
-// files must have no errors. definition looks up the jobs of the active revision.
-func fileDigests(
-	r *config.Result, active *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
-) (configDigests, error) {
+// files must have no errors.
+func fileDigests(r *config.Result) (configDigests, error) {
 	jobs := make([]saltpeter.JobDigest, len(r.Jobs))
 	for i, j := range r.Jobs {
-		enc, err := cronexpr.KeepStoredCalendars(j, active.Jobs, definition).Encode()
+		enc, err := j.Encode()
 		if err != nil {
 			return nil, err
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
@@ -63,7 +62,7 @@ type Files struct {
 	state          persistedConfigBaseline // the contents of stateFile, which survives restarts
 	stateMissing   bool                    // stateFile could not be read at startup
 	lastComparison configComparison
-	unchecked      *config.Result // latest, without the errors that depend on the active configuration
+	unchecked      *config.Result // latest, before adaptFilesTo
 }
 
 // Open reads a node's configuration files. isStandalone means that no other node connects to this one. If onProgress is
@@ -134,7 +133,7 @@ func (f *Files) setLatestFiles(r *config.Result) {
 	r.Settings = f.node.ApplySearchOverrides(settings) // apply node options such as --elasticsearch
 	f.unchecked = r
 	if active := f.lastComparison.active; active != nil {
-		r = r.CheckAgainst(active, f.Definition)
+		r = f.adaptFilesTo(active)
 	}
 
 	// Save valid settings for the next start, unless a pushed configuration overrides them.
@@ -147,6 +146,11 @@ func (f *Files) setLatestFiles(r *config.Result) {
 	f.readyRequests = f.readyRequests.merge(f.queuedRequests)
 	f.queuedRequests = activationReasons{}
 	f.replaceLatest(r)
+}
+
+// adaptFilesTo returns the files as they would replace the active revision. The caller must hold stateMu.
+func (f *Files) adaptFilesTo(active *saltpeter.Revision) *config.Result {
+	return keepStoredCalendars(f.unchecked.CheckAgainst(active, f.Definition), active, f.Definition)
 }
 
 // replaceLatest stores r as the latest files, and wakes the goroutines that wait for a change. The caller must hold
@@ -203,7 +207,6 @@ func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 		if j.Name != job {
 			continue
 		}
-		j = cronexpr.KeepStoredCalendars(j, []saltpeter.JobDigest{{Name: job, Digest: definition}}, f.Definition)
 		if enc, err := j.Encode(); err == nil && saltpeter.DigestOf(enc) == definition {
 			return j.Source
 		}

@@ -119,6 +119,9 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	for waited := time.Duration(0); ; waited += pollInterval {
 		files, _ := f.latestFiles()
 		err := f.activateFilesIfAllowed(ctx, leader, files, activationReasons{})
+		if errors.Is(err, errFilesReread) {
+			continue
+		}
 		if !isActivationBlocked(err) {
 			// If there was another error, Lead runs into it again and reports it.
 			return

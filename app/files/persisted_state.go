@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -75,8 +76,11 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 		return c // neither has changed since the last call
 	}
 
-	// Some errors depend on the active revision, which may have changed since the files were read.
-	if checked := f.unchecked.CheckAgainst(active, f.Definition); checked.Counts.Errors != files.Counts.Errors {
+	// Some errors, and the text of large calendars, depend on the active revision. It may have changed since the files
+	// were read.
+	checked := f.adaptFilesTo(active)
+	hasSameCalendars := slices.EqualFunc(checked.Jobs, files.Jobs, haveSameCalendarText)
+	if checked.Counts.Errors != files.Counts.Errors || !hasSameCalendars {
 		files = checked
 		f.mu.Lock()
 		f.replaceLatest(files)
@@ -126,7 +130,7 @@ func (f *Files) diffOrUpdateBaseline(c *configComparison) (baselineUpdated bool,
 	if !c.files.OK() {
 		return false, nil
 	}
-	newDigests, err := fileDigests(c.files, c.active, f.Definition)
+	newDigests, err := fileDigests(c.files)
 	if err != nil {
 		return false, err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/jsonkeys"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
@@ -29,7 +28,7 @@ func (p Pusher) previewPush(view *fsm.View, files *config.Result, req api.Config
 	if err != nil {
 		return out, err
 	}
-	newDigests, err := fileDigests(files, active, view.Definition)
+	newDigests, err := fileDigests(files)
 	if err != nil {
 		return out, err
 	}
@@ -89,13 +88,12 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 		if !found || !known {
 			continue
 		}
-		newJob := cronexpr.KeepStoredCalendars(files.Jobs[index], view.Revision().Jobs, view.Definition)
-		keys, err := changedJobKeys(oldJob.Job, newJob)
+		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
 		if err != nil {
 			return err
 		}
 		out.Keys[name] = keys
-		out.Details[name] = describeJobChange(oldJob.Job, newJob, keys, showCommands)
+		out.Details[name] = describeJobChange(oldJob.Job, files.Jobs[index], keys, showCommands)
 	}
 	return nil
 }

@@ -39,6 +39,7 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 		return api.ConfigPushed{}, err
 	}
 	view := p.State.View()
+	files = keepStoredCalendars(files, view.Revision(), view.Definition)
 	// Files that are based on another revision are refused for that reason, whatever they would switch off.
 	if active := view.Revision(); baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
 		files = files.CheckAgainst(active, view.Definition)

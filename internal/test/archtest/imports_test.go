@@ -33,7 +33,8 @@ var allowedImports = map[string][]string{
 		"internal/units", "internal/plain", "internal/saltstate", "internal/saltargs", "internal/sets",
 		"internal/jsonkeys"},
 	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog", "internal/sets",
-		"internal/spill", "internal/jobparams", "internal/plain", "internal/saltstate", "internal/jsonkeys"},
+		"internal/spill", "internal/jobparams", "internal/plain", "internal/saltstate", "internal/jsonkeys",
+		"internal/unicode15"},
 	"scheduler": {"internal/cronexpr", "internal/sleep", "internal/plain", "internal/sets", "internal/backlog",
 		"internal/units", "internal/optional"},
 	"sinks": {"internal/fileutil", "internal/plain", "internal/sleep",
@@ -62,7 +63,7 @@ var allowedImports = map[string][]string{
 
 	"app/peer": {"api", "cluster", "internal/sleep"},
 	"app/commit": {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep",
-		"internal/uuid", "scheduler", "internal/plain", "internal/settingsview", "internal/cronexpr"},
+		"internal/uuid", "scheduler", "internal/plain", "internal/settingsview"},
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep", "internal/sets"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
