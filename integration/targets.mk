@@ -3,6 +3,8 @@
 
 # Without -count=1, go test would reuse a result although the programs that the test builds have changed.
 RUN_RIG = go test -tags system -count=1 -v
+# Builds the checkout in the shell variable "old".
+BUILD_OLD = go=$$(integration/find-go $$old); "$$go" build -C $$old
 
 .PHONY: race fuzz sim sim-week sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
 .PHONY: test-upgrade untidy test-production production-up production-down test-kernel
@@ -81,7 +83,7 @@ test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and pu
 
 test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or edits wait
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	git archive $(or $(OLD),043a218) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
+	git archive $(or $(OLD),043a218) | tar -x -C $$old; $(BUILD_OLD) ./cmd/saltpeter; \
 	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form
 
 # A virtual machine
@@ -152,7 +154,7 @@ bin/old-bench-%: $(wildcard bench/*.go bench/*/*.go)
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
 	git archive $* | tar -x -C $$old --exclude=bench; cp -r bench $$old; \
 	grep -q '^func NewDialer' $$old/wrapper/link.go || echo 'var NewDialer = newDialer' >> $$old/wrapper/link.go; \
-	go build -C $$old -o '$(CURDIR)/$@' ./bench
+	$(BUILD_OLD) -o '$(CURDIR)/$@' ./bench
 
 .PRECIOUS: bin/old-bench-%
 
@@ -167,7 +169,7 @@ bench-history: build $(OLD_BENCH) #: measure a month of history, and a search in
 
 bench-sites: needs-root-system #: measure slow links, and count elections for SECONDS (1800); OLD (24376b6), RUN
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	git archive $(or $(OLD),24376b6) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
+	git archive $(or $(OLD),24376b6) | tar -x -C $$old; $(BUILD_OLD) ./cmd/saltpeter; \
 	SP_SITES=$(or $(SECONDS),1800) OLD_PROGRAM=$$old/saltpeter \
 	  $(RUN_RIG) -timeout 2h -run 'TestMeasureSites/$(value RUN)' ./integration/hosts
 
@@ -175,5 +177,5 @@ SALT_BENCHES = ThreeHundredJobsInOneSecond|SecondToCommandLatency|LargeFleet
 
 bench-salt: #: measure starts on real Salt against Salt's own calls; OLD, RUN=LargeFleet/40, VERSION_SALT=3006
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	$(if $(OLD),git archive $(OLD) | tar -x -C $$old; go build -C $$old -o bin/ $(PROGRAMS); export SALT_OLD=$$old/bin;) \
+	$(if $(OLD),git archive $(OLD) | tar -x -C $$old; $(BUILD_OLD) -o bin/ $(PROGRAMS); export SALT_OLD=$$old/bin;) \
 	$(MAKE) --no-print-directory integration SALT_BENCH=1 PART=jobs RUN='$(or $(value RUN),$(SALT_BENCHES))'

@@ -21,4 +21,8 @@ jobs:
         with:
           fetch-depth: 0 # one test begins with the wrapper of an older commit
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # integration/find-go installs the Go of older commits with it
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: make test-kernel

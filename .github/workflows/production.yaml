@@ -22,4 +22,8 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade begins at an older commit
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # integration/find-go installs the Go of older commits with it
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: make test-production

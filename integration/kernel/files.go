@@ -45,7 +45,8 @@ func buildFiles(ctx context.Context, dir, commit, pattern string) ([]suite, erro
 		env -u SOURCES integration/production/packages "$dir/packages" "$commit" # it may name apt's sources
 		mkdir "$dir.old"
 		git archive "$old_commit" | tar -x -C "$dir.old"
-		go build -C "$dir.old" -ldflags '-s -w' -o "$dir/old/" ./cmd/sp_wrapper
+		old_go=$(integration/find-go "$dir.old")
+		"$old_go" build -C "$dir.old" -ldflags '-s -w' -o "$dir/old/" ./cmd/sp_wrapper
 		find docs/*.md wrapper -name '*.md' -o -name testdata | xargs cp -r --parents -t "$dir"
 		cp integration/kernel/boot "$dir"
 		echo "$pattern" > "$dir/pattern"

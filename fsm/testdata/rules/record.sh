@@ -21,5 +21,6 @@ if [ ! -d "$release/internal/test/crashfs" ]; then # before d080422, outlog had 
 fi
 
 go run ./internal/test/pinned/generate "$1" "$release/logs"
-go run -C "$release" ./internal/test/pinned/hash logs
+go=$(integration/find-go "$release")
+"$go" run -C "$release" ./internal/test/pinned/hash logs
 cp "$release/logs" "fsm/testdata/rules/$1.gob.gz"
