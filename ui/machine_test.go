@@ -40,20 +40,18 @@ func TestMachineWithOldFailureIsNotFine(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/machines", "fails 1 job", "1 machine is fine")
 }
 
-func TestMachinePageFollowsRoleThatHasMoved(t *testing.T) {
+func TestOlderRunOfOtherJobHidesNoJobFromNewMachine(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	for _, job := range []string{"archive", "backup", "check", "unrun"} {
+	for _, job := range []string{"archive", "backup"} {
 		f.AddJob(job, func(s *saltpeter.JobStatus) {
 			s.Job.TargetType = "grain"
 			s.Job.Targets = []string{"role:db"}
 		})
 	}
 	f.addRun("archive", f.ago(48*time.Hour), "o")
-	moved := f.addRun("backup", f.ago(2*time.Hour), "so")
-	f.FinishTarget(moved.Num, 0, saltpeter.Unmatched, 0)
-	f.addRun("check", f.ago(time.Hour), "o", func(r *saltpeter.Run) { r.Machines = []string{"web-001"} })
-	h := newHandler(t, f)
+	f.addRun("backup", f.ago(time.Hour), "oo")
 
-	assertPageContains(t, h, machineURL("web-001"), "No job runs here.")
-	assertPageContains(t, h, machineURL("web-002"), ">archive</a>", ">check</a>", ">unrun</a>")
+	page := assertPageContains(t, newHandler(t, f), machineURL("web-002"))
+
+	assertInOrder(t, page, `id="next"`, ">backup</a>", "Latest runs")
 }

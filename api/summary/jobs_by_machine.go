@@ -6,23 +6,24 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/departures"
 )
 
 // This file finds the jobs that run on given machines. The job search uses it, so that typing "web1" finds a job with
 // the targets "web*". The reports on maintenance windows use it too.
 //
 // Asking Salt for each job would be too slow. Machine names and globs are compared here. For any other kind of target
-// expression, the machines of its newest run stand in for Salt's answer, whichever job that run belongs to.
+// expression, the machines of the job's last run stand in for Salt's answer.
 
 // machineSet is a set of machine names. It can tell which jobs run on those machines, without querying Salt.
 type machineSet struct {
-	summarizer *Summarizer
-	names      []string
-	has        map[string]bool
+	view  View
+	names []string
+	has   map[string]bool
 	// usedByCache holds earlier results of isUsedByJob. Thousands of jobs share a few target expressions.
 	usedByCache map[targetExpression]bool
-	comparisons int // work done so far; see maxTargetComparisons
+	// cachedMillis holds when the run behind such a result was claimed.
+	cachedMillis map[targetExpression]int64
+	comparisons  int // work done so far; see maxTargetComparisons
 }
 
 // targetExpression is the setting that selects a job's machines, such as the glob "web-*".
@@ -36,7 +37,10 @@ type targetExpression struct {
 const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
-	return &machineSet{summarizer: s, has: map[string]bool{}, usedByCache: map[targetExpression]bool{}}
+	return &machineSet{
+		view: s.View, has: map[string]bool{},
+		usedByCache: map[targetExpression]bool{}, cachedMillis: map[targetExpression]int64{},
+	}
 }
 
 func (s *machineSet) add(name string) {
@@ -73,7 +77,8 @@ func literalTargets(j *saltpeter.Job) []string {
 	return nil
 }
 
-// isUsedByJob reports whether the job runs on any machine in the set.
+// isUsedByJob reports whether the job runs on any machine in the set. If only Salt can evaluate the job's target
+// expression, the answer is based on the machines of the job's last run.
 func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 	if len(s.names) == 0 || len(j.Job.Targets) == 0 {
 		return false
@@ -84,7 +89,9 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 
 	// Only a list has more than one element in Targets.
 	target := targetExpression{targetType: j.Job.TargetType, text: j.Job.Targets[0]}
-	if isUsed, cached := s.usedByCache[target]; cached {
+	// A machine may have joined after the run that lacked it.
+	hasRunSince := target.targetType != "glob" && j.LastEnd != nil && j.LastEnd.ClaimedMillis > s.cachedMillis[target]
+	if isUsed, cached := s.usedByCache[target]; isUsed || (cached && !hasRunSince) {
 		return isUsed
 	}
 	if s.comparisons > maxTargetComparisons {
@@ -97,31 +104,19 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 		return isUsed
 	}
 
-	run := s.summarizer.newestFullRuns()[target]
-	if run == nil {
-		return j.LastEnd != nil && s.hasMachineOfRun(j.LastEnd)
+	// Only Salt can evaluate the expression, so go by the last run.
+	if j.LastEnd == nil {
+		return false
 	}
-	s.usedByCache[target] = s.hasMachineOfRun(run)
-	return s.usedByCache[target]
-}
-
-// findNewestFullRuns returns, for each target expression, the newest of the jobs' last runs that has all its machines.
-func (s *Summarizer) findNewestFullRuns() map[targetExpression]*saltpeter.Run {
-	runs := map[targetExpression]*saltpeter.Run{}
-	for j := range jobsIn(s.View) {
-		if j.LastEnd == nil || !departures.MatchedAll(j.LastEnd) {
-			continue
-		}
-		job, ok := s.View.Definition(j.LastEnd.Digest)
-		if !ok || job.NumberOfTargets > 0 || len(job.Targets) == 0 {
-			continue
-		}
-		target := targetExpression{targetType: job.TargetType, text: job.Targets[0]}
-		if runs[target] == nil || runs[target].Num < j.LastEnd.Num {
-			runs[target] = j.LastEnd
-		}
+	isUsed := s.hasMachineOfRun(j.LastEnd)
+	// A run on only some of the matching machines can't prove that the expression matches none of the set.
+	// Run.Machines is set only if the run was limited to certain machines.
+	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.LastEnd.Machines) == 0
+	if isUsed || ranOnAllMatches {
+		s.usedByCache[target] = isUsed
+		s.cachedMillis[target] = j.LastEnd.ClaimedMillis
 	}
-	return runs
+	return isUsed
 }
 
 func (s *machineSet) hasNameMatching(pattern string) bool {
@@ -132,9 +127,9 @@ func (s *machineSet) hasNameMatching(pattern string) bool {
 }
 
 func (s *machineSet) hasMachineOfRun(r *saltpeter.Run) (found bool) {
-	s.summarizer.View.Outcomes(r.Num, func(_ uint32, name string, state saltpeter.TargetState) bool {
+	s.view.Outcomes(r.Num, func(_ uint32, name string, _ saltpeter.TargetState) bool {
 		s.comparisons++
-		found = s.has[name] && state != saltpeter.Unmatched
+		found = s.has[name]
 		return !found
 	})
 	return found

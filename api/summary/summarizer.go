@@ -91,9 +91,8 @@ type Summarizer struct {
 	RankingTimeout time.Duration
 
 	windows         *maintenanceWindowIndex
-	failingByGroup  func() map[string]failingJobCounts         // computed on first use
-	directFollowers func() followerIndex                       // computed on first use
-	newestFullRuns  func() map[targetExpression]*saltpeter.Run // computed on first use
+	failingByGroup  func() map[string]failingJobCounts // computed on first use
+	directFollowers func() followerIndex               // computed on first use
 
 	jobListsMu sync.Mutex      // guards jobLists
 	jobLists   *sortedJobLists // built on first use
@@ -110,7 +109,6 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newMaintenanceWindowIndex(v, now)}
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
 	summarizer.directFollowers = sync.OnceValue(summarizer.indexDependentJobs)
-	summarizer.newestFullRuns = sync.OnceValue(summarizer.findNewestFullRuns)
 	return summarizer
 }
 
