@@ -26,6 +26,7 @@ const matchLeadTime = 35 * time.Second
 // roleRun is a run of a job that targets a role, on all of the job's machines.
 type roleRun struct {
 	id, targets string
+	claimedAt   time.Time
 	matchedAt   time.Time
 	byMachine   map[string]*targetHistory
 }
@@ -97,7 +98,8 @@ func (w *world) roleRunsByJob(view *fsm.View) map[string][]*roleRun {
 		runs := byJob[run.Job]
 		if len(runs) == 0 || runs[len(runs)-1].id != run.ID {
 			runs = append(runs, &roleRun{
-				run.ID, strings.Join(job.Targets, " "), target.changes[0].at, map[string]*targetHistory{},
+				id: run.ID, targets: strings.Join(job.Targets, " "), byMachine: map[string]*targetHistory{},
+				claimedAt: time.UnixMilli(run.ClaimedMillis), matchedAt: target.changes[0].at,
 			})
 		}
 		runs[len(runs)-1].byMachine[target.machine] = target
@@ -106,19 +108,20 @@ func (w *world) roleRunsByJob(view *fsm.View) map[string][]*roleRun {
 	return byJob
 }
 
-// possibleLastRuns returns those of a job's earlier runs that may have been its last when run was matched, newest
-// first. Later runs can overtake a run that waits for a master. An empty run means that there may have been none.
-func possibleLastRuns(earlier []*roleRun, run *roleRun) (last []*roleRun) {
-	for _, r := range slices.Backward(earlier) {
-		if r.matchedAt.After(run.matchedAt) {
-			continue
-		}
-		last = append(last, r)
-		if r.matchedAt.Before(run.matchedAt.Add(-matchLeadTime)) {
-			return last
+// possibleLastRuns returns the runs that may have been the job's most recent while run was being matched. That is
+// normally one, but runs that wait for a master get their machines in any order. An empty run stands for none.
+func possibleLastRuns(runs []*roleRun, run *roleRun) []*roleRun {
+	last := []*roleRun{{}}
+	for _, other := range runs {
+		switch {
+		case other == run, other.matchedAt.After(run.matchedAt):
+		case other.matchedAt.Before(run.claimedAt):
+			last[0] = other
+		default:
+			last = append(last, other)
 		}
 	}
-	return append(last, &roleRun{})
+	return last
 }
 
 // checkTargets compares the machines of each run with what the masters and minions knew.
@@ -134,8 +137,8 @@ func (w *world) checkTargets(view *fsm.View) {
 	w.salt.mu.Unlock()
 
 	for _, runs := range w.roleRunsByJob(view) {
-		for i, run := range runs {
-			last := possibleLastRuns(runs[:i], run)
+		for _, run := range runs {
+			last := possibleLastRuns(runs, run)
 			for _, machine := range w.plan.machines {
 				hasMachine := func(r *roleRun) bool { return r.has(machine) }
 				w.checkExcludedMachine(run, machine, slices.ContainsFunc(last, hasMachine))
