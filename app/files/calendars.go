@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// keepStoredCalendars returns the files with each job's active text for its calendars, if that has the same days. Each
-// version of Go may compress the days to other bytes, which must not count as an edit. It never modifies r.
+// keepStoredCalendars returns a copy of r in which a job keeps its stored calendar text if the days are unchanged. Each
+// version of Go may compress the days to other bytes, which must not count as an edit.
 func keepStoredCalendars(
 	r *config.Result, active *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
 ) *config.Result {

@@ -2,8 +2,8 @@
 // goroutines.
 //
 // The state machine stores the results, and its nodes may be built with different versions of Go. So characters that
-// later versions of Unicode have added count as unassigned. The few letters whose case or category has changed since
-// then follow the tables of the Go that builds the node.
+// later versions of Unicode have added count as unassigned. Two things still depend on the node's version of Go: the
+// few letters whose case or category has changed since then, and the names of scripts that a pattern may use.
 package unicode15
 
 import (
@@ -69,7 +69,7 @@ func expandClasses(pattern, text string) string {
 }
 
 // listMembers returns the candidates that are in class. Each is written as a range, so that a "-" after the list
-// starts none.
+// stays a plain character.
 func listMembers(class *regexp.Regexp, candidates []rune) string {
 	var b strings.Builder
 	b.WriteString(`\x{d800}-\x{d800}`) // a list can't be empty, and no text has a surrogate
