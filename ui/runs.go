@@ -242,7 +242,7 @@ func (r *runListData) emptyHeadline(search summary.Search) string {
 	case r.hasMissingOutput():
 		return "Nothing found in the output that is still stored"
 	case search.Text != "":
-		return "No run printed “" + abbreviateCommand(search.Text) + "”"
+		return "No stored output has “" + abbreviateCommand(search.Text) + "”"
 	case r.UngroupedLineCount() > 0:
 		return "No messages to show"
 	case r.Messages != nil && search.Outcome == nil && !search.Unsuccessful:

@@ -80,7 +80,7 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 		"q=timeout&machine=web-002":         ">1 run printed",
 		"q=lock.[0-9]{2}$&regexp=1":         ">1 run printed",
 		"q=timeout&view=list&job=back*":     ">2 runs printed",
-		"q=nowhere":                         ">No run printed",
+		"q=nowhere":                         ">No stored output has",
 		"view=messages":                     ">3 runs ended with 2 different messages",
 		"machine=web-002&outcome=failed":    "web-002: failed",
 		"cause=manual,rerun&person=mira":    `value="manual,rerun" selected`,

@@ -75,7 +75,7 @@ func TestRemovedJobKeepsItsHistory(t *testing.T) {
 	n.RemoveJob("dump")
 	assertCommandPrints(t, n, "logs dump --since 2h", 0, "access denied")
 	assertCommandPrints(t, n, "runs dump --state ok", 0, "job dump was removed")
-	assertCommandPrints(t, n, "search timeout --job dump", exitNotFound, "no output matches")
+	assertCommandPrints(t, n, "search timeout --job dump", exitNotFound, "no stored output matches")
 	assertCommandPrints(t, n, "jobs skips dump", 0, "no start was skipped")
 	assertCommandPrints(t, n, "jobs skips dump --since 2h", 0, "nothing was skipped")
 	assertCommandPrints(t, n, "why dump --at 2020-01-01", 0, "the history has no start")

@@ -93,7 +93,7 @@ func (c *cli) searchCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.reportSearchOutcome(ctx, cl, &f, end, found, "no output matches")
+			return c.reportSearchOutcome(ctx, cl, &f, end, found, "no stored output matches")
 		},
 	}
 	c.addSearchFlags(cmd, &f, "how many runs; 0 for all")

@@ -34,8 +34,8 @@ func TestMissingOutputReportsReason(t *testing.T) {
 		code           int
 		want, unwanted string
 	}{
-		{"search mismatch --since 7d", exitNotFound, deleted + restored + begins, "no output matches"},
-		{"search mismatch --since 150m", exitNotFound, "no output matches", begins},
+		{"search mismatch --since 7d", exitNotFound, deleted + restored + begins, "no stored output matches"},
+		{"search mismatch --since 150m", exitNotFound, "no stored output matches", begins},
 		{"search giving -o json", 0, deleted + restored, begins},
 		{"messages giving --since 7d", 0, deleted + restored + begins, "not grouped"},
 		{"messages", 0, deleted + restored, "no output"},
