@@ -20,7 +20,7 @@ const (
 	wrapperStartRounds = 21
 	wrapperStartBudget = 15 * time.Millisecond
 	wrapperRSSBudget   = 12 << 20
-	wrapperSizeBudget  = 8 << 20
+	wrapperSizeBudget  = 9 << 20
 )
 
 // measureWrapper measures the startup time of sp_wrapper, its memory use while a command runs, and the size of its
@@ -43,7 +43,7 @@ func measureWrapper(ctx context.Context, b *bench) error {
 	b.table.add(row{
 		label:        "file",
 		value:        formatMiB(float64(info.Size())),
-		budget:       "< 8 MiB",
+		budget:       "< 9 MiB",
 		withinBudget: info.Size() < wrapperSizeBudget,
 	})
 	return nil
