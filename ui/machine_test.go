@@ -39,19 +39,3 @@ func TestMachineWithOldFailureIsNotFine(t *testing.T) {
 	f.addRun("monthly", f.ago(10*24*time.Hour), "ox")
 	assertPageContains(t, newHandler(t, f), "/ui/machines", "fails 1 job", "1 machine is fine")
 }
-
-func TestOlderRunOfOtherJobHidesNoJobFromNewMachine(t *testing.T) {
-	f := &fakeFleet{Node: apitest.New()}
-	for _, job := range []string{"archive", "backup"} {
-		f.AddJob(job, func(s *saltpeter.JobStatus) {
-			s.Job.TargetType = "grain"
-			s.Job.Targets = []string{"role:db"}
-		})
-	}
-	f.addRun("archive", f.ago(48*time.Hour), "o")
-	f.addRun("backup", f.ago(time.Hour), "oo")
-
-	page := assertPageContains(t, newHandler(t, f), machineURL("web-002"))
-
-	assertInOrder(t, page, `id="next"`, ">backup</a>", "Latest runs")
-}

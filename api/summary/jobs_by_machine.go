@@ -21,9 +21,7 @@ type machineSet struct {
 	has   map[string]bool
 	// usedByCache holds earlier results of isUsedByJob. Thousands of jobs share a few target expressions.
 	usedByCache map[targetExpression]bool
-	// cachedMillis holds when the run behind such a result was claimed.
-	cachedMillis map[targetExpression]int64
-	comparisons  int // work done so far; see maxTargetComparisons
+	comparisons int // work done so far; see maxTargetComparisons
 }
 
 // targetExpression is the setting that selects a job's machines, such as the glob "web-*".
@@ -37,10 +35,7 @@ type targetExpression struct {
 const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
-	return &machineSet{
-		view: s.View, has: map[string]bool{},
-		usedByCache: map[targetExpression]bool{}, cachedMillis: map[targetExpression]int64{},
-	}
+	return &machineSet{view: s.View, has: map[string]bool{}, usedByCache: map[targetExpression]bool{}}
 }
 
 func (s *machineSet) add(name string) {
@@ -89,9 +84,7 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 
 	// Only a list has more than one element in Targets.
 	target := targetExpression{targetType: j.Job.TargetType, text: j.Job.Targets[0]}
-	// A machine may have joined after the run that lacked it.
-	hasRunSince := target.targetType != "glob" && j.LastEnd != nil && j.LastEnd.ClaimedMillis > s.cachedMillis[target]
-	if isUsed, cached := s.usedByCache[target]; isUsed || (cached && !hasRunSince) {
+	if isUsed, cached := s.usedByCache[target]; cached {
 		return isUsed
 	}
 	if s.comparisons > maxTargetComparisons {
@@ -114,7 +107,6 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.LastEnd.Machines) == 0
 	if isUsed || ranOnAllMatches {
 		s.usedByCache[target] = isUsed
-		s.cachedMillis[target] = j.LastEnd.ClaimedMillis
 	}
 	return isUsed
 }
