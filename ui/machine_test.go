@@ -39,3 +39,29 @@ func TestMachineWithOldFailureIsNotFine(t *testing.T) {
 	f.addRun("monthly", f.ago(10*24*time.Hour), "ox")
 	assertPageContains(t, newHandler(t, f), "/ui/machines", "fails 1 job", "1 machine is fine")
 }
+
+func TestRunOnSomeMachinesHidesNoOtherJobWithItsTargets(t *testing.T) {
+	for name, tt := range map[string]struct {
+		numberOfTargets int
+		machines        []string
+	}{
+		"the job picks one machine": {numberOfTargets: 1},
+		"the run names one machine": {machines: []string{"web-001"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := &fakeFleet{Node: apitest.New()}
+			for job, count := range map[string]int{"archive": tt.numberOfTargets, "backup": 0} {
+				f.AddJob(job, func(s *saltpeter.JobStatus) {
+					s.Job.TargetType, s.Job.Targets = "grain", []string{"role:db"}
+					s.Job.NumberOfTargets = count
+				})
+			}
+			f.addRun("backup", f.ago(2*time.Hour), "oo")
+			f.addRun("archive", f.ago(time.Hour), "o", func(r *saltpeter.Run) { r.Machines = tt.machines })
+
+			page := assertPageContains(t, newHandler(t, f), machineURL("web-002"))
+
+			assertInOrder(t, page, `id="next"`, ">backup</a>", "Latest runs")
+		})
+	}
+}
