@@ -33,6 +33,26 @@ func TestMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
 	assertOmits(t, assertPageContains(t, h, machineURL("web-001"), "web-001 has no failing job"), "Problems")
 }
 
+func TestMachinePageMarksPausedJob(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	for _, job := range []string{"archive", "backup"} {
+		f.AddJob(job, func(s *saltpeter.JobStatus) {
+			s.Job.Targets = []string{"web-*"}
+			if job == "backup" {
+				s.Paused = &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: job, Pause: true, FromMillis: 1}
+			}
+		})
+	}
+	f.addRun("archive", f.ago(time.Hour), "o")
+
+	page := assertPageContains(t, newHandler(t, f), machineURL("web-001"))
+
+	_, jobs, _ := strings.Cut(page, `id="next"`)
+	assertInOrder(t, jobs, ">archive</a>", ">backup</a>", ">paused<")
+	unpaused, _, _ := strings.Cut(jobs, ">backup</a>")
+	assertOmits(t, unpaused, ">paused<")
+}
+
 func TestMachineWithOldFailureIsNotFine(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("monthly", nil)

@@ -17,6 +17,7 @@ type MachineJob struct {
 	// Next is the job's next start, or 0. IsSkipped is true if the machine will be in maintenance then.
 	Next      api.Time
 	IsSkipped bool
+	IsPaused  bool
 	// FailedRun is the run in which the job has failed on the machine, if it hasn't succeeded there since.
 	FailedRun, Message string
 }
@@ -55,6 +56,7 @@ func (s *Summarizer) JobsOfMachine(
 			Words:     describeTriggers(j.Job, scheduleOf(j.Job).Description(), !s.hasNoFutureScheduledTime(j)),
 			Next:      nextStarts[j],
 			IsSkipped: nextStarts[j] != 0 && s.windows.forMachineAt(machine, int64(nextStarts[j])) != nil,
+			IsPaused:  j.PausedAt(s.Now.UnixMilli()),
 		}
 		if failsHere[j] {
 			job.FailedRun, job.Message = s.lastFailureOn(j.Job.Name, machine, lastLines)
