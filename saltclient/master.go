@@ -84,7 +84,7 @@ type Ping struct {
 	// listing every minion.
 	Most bool
 	// Quiet is an idle timeout: the ping ends once no further reply has arrived for this long. Zero means no limit.
-	// Only masters that deliver all replies in one response use it.
+	// Only a [RemoteMaster] uses it, to end the ping on the other node.
 	Quiet time.Duration
 }
 

@@ -173,7 +173,7 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 	const firstAttempt = 0
 	var wg sync.WaitGroup
 	for c, group := range groupMachinesByConnection(m.preferredMasterLookup(conns), conns, firstAttempt, machines) {
-		wg.Go(func() { collector.pingViaMaster(ctx, c, group, opts.idleTimeout) })
+		wg.Go(func() { collector.pingViaMaster(ctx, c, group) })
 	}
 
 	// After a delay, ping the machines that have not replied again, this time through every master.
@@ -195,13 +195,8 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 			}
 			unanswered := collector.unanswered(machines)
 			collector.resetIdleTimer() // machines that are only reached now get as much time as the others had
-			// Once the idle timer runs, replies that another node holds for the idle timeout would arrive too late.
-			quiet := opts.idleTimeout
-			if len(unanswered) < len(machines) {
-				quiet = 0
-			}
 			for _, c := range conns {
-				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered, quiet) })
+				wg.Go(func() { collector.pingViaMaster(ctx, c, unanswered) })
 			}
 		})
 	}

@@ -26,10 +26,7 @@ type pingCollector struct {
 }
 
 // pingViaMaster pings machines through one master. Missing replies are not an error, because machines may be down.
-// quiet becomes [Ping.Quiet].
-func (p *pingCollector) pingViaMaster(
-	ctx context.Context, c *masterConnection, machines []string, quiet time.Duration,
-) {
+func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, machines []string) {
 	timeout := masterCallTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
@@ -37,7 +34,7 @@ func (p *pingCollector) pingViaMaster(
 
 	// For a majority of the machines, the master may target the filter expression instead of listing them.
 	isMajority := 2*len(machines) > p.total
-	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: quiet}
+	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
 	err := c.ping(ctx, timeout, ping, func(machine string) {
 		p.history.recordPingReply(machine, c.getMaster().Name())
 		p.handleReply(machine)
@@ -123,24 +120,4 @@ func (p *pingCollector) respondingMachines(machines []string) ([]string, error) 
 		return nil, errors.Join(p.errs...)
 	}
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
-}
-
-// collectPingReplies pings minions through a single master, and returns the ones that replied. It stops waiting when
-// all minions have replied, when no reply has arrived for ping.Quiet, or when ctx is done.
-func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, error) {
-	pingCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	collector := &pingCollector{
-		pingOptions: pingOptions{idleTimeout: ping.Quiet},
-		total:       len(ping.Minions),
-		cancel:      cancel,
-		up:          make(map[string]bool, len(ping.Minions)),
-	}
-	err := m.Ping(pingCtx, ping, collector.handleReply)
-	endedByCollector := pingCtx.Err() != nil && ctx.Err() == nil
-	if endedByCollector {
-		err = nil
-	}
-	up, _ := collector.respondingMachines(ping.Minions) // err already shows whether the ping was sent
-	return up, err
 }

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
-
-	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Not every node runs on a host with a Salt master. A node can use another node's master instead: it sends each call as
@@ -60,58 +57,6 @@ func (r *RemoteMaster) Publish(ctx context.Context, p *Publication) ([]string, e
 
 	resp, err := r.roundTrip(ctx, req)
 	return resp.Minions, err
-}
-
-// remotePingIdleTimeout applies when another node pings minions for this node. If no new reply arrives for this long,
-// the other node stops waiting and returns the replies so far.
-const remotePingIdleTimeout = time.Second
-
-// Ping implements Master. It asks the other node to ping the minions, and calls answered for each one that replied.
-func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) error {
-	if p.Quiet > 0 { // the caller has set its own idle timeout
-		return r.pingOnce(ctx, p, answered)
-	}
-
-	// The other node returns all replies to a request together, so one slow minion would delay them all. Collect the
-	// quick replies first, in a request with a short idle timeout.
-	pending := sets.Of(p.Minions)
-	quickPing := p
-	quickPing.Quiet = remotePingIdleTimeout
-	err := r.pingOnce(ctx, quickPing, func(minion string) {
-		delete(pending, minion)
-		answered(minion)
-	})
-	if err != nil {
-		return err
-	}
-
-	// The idle timeout starts at the first reply. So if no minion replied, the request has used all the time.
-	noneReplied := len(pending) == len(p.Minions)
-	if len(pending) == 0 || noneReplied || ctx.Err() != nil {
-		return nil //nolint:nilerr // a ping that runs out of time has not failed
-	}
-
-	// Give the slow minions the remaining time. That may be too short to publish, so an error doesn't count against
-	// a master that has just answered.
-	p.Minions = slices.DeleteFunc(slices.Clone(p.Minions), func(minion string) bool { return !pending[minion] })
-	p.Most = false
-	_ = r.pingOnce(ctx, p, answered)
-	return nil
-}
-
-// pingOnce sends one ping request to the other node, and calls answered for each minion in the response.
-func (r *RemoteMaster) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
-	resp, err := r.roundTrip(ctx, &remoteRequest{
-		Kind:    kindPing,
-		Minions: p.Minions,
-		Target:  p.By,    // an optional expression that the minions must also match
-		Most:    p.Most,  // true if Minions lists most of the minions that match it
-		Quiet:   p.Quiet, // the idle timeout
-	})
-	for _, m := range resp.Minions {
-		answered(m)
-	}
-	return err // unlike in a local ping, a timeout is an error: it says nothing about the minions
 }
 
 // Key implements Master.

@@ -30,6 +30,8 @@ const (
 	kindClock
 	kindKeyStatuses
 	kindFingerprints
+	// kindPingReplies asks for the replies to a kindPing request that is still open.
+	kindPingReplies
 )
 
 // remoteRequest is a request from a RemoteMaster to another node. Kind determines which fields are used.
@@ -44,6 +46,7 @@ type remoteRequest struct {
 	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
 	Output  int                `cbor:"8,keyasint,omitempty"` // output limit for the minions' results, in bytes
 	// Offset is how many bytes of the first minion's output the sender has already received in earlier responses.
+	// For kindPingReplies, it is the number of replies.
 	Offset int `cbor:"9,keyasint,omitempty"`
 	// Deadline is the latest time to publish, as an offset on the receiver's monotonic clock (see clockOrigin).
 	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
@@ -53,6 +56,8 @@ type remoteRequest struct {
 	Quiet time.Duration `cbor:"12,keyasint,omitempty"`
 	// KnownState identifies the key fingerprints that the sender already has, so that the response can omit them.
 	KnownState string `cbor:"13,keyasint,omitempty"`
+	// PingID is a random number that connects kindPingReplies to its kindPing request.
+	PingID uint64 `cbor:"14,keyasint,omitempty"`
 }
 
 // remoteResponse is the response to a remoteRequest.

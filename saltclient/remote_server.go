@@ -51,9 +51,9 @@ func (req *remoteRequest) execute(
 	case kindPublish:
 		resp.Minions, err = req.publish(ctx, master, newestTerm)
 	case kindPing:
-		// By is an optional filter, and Quiet an idle timeout. Most says that Minions holds most of By's matches.
-		ping := Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet}
-		resp.Minions, err = collectPingReplies(ctx, master, ping)
+		resp.Minions, err = req.ping(ctx, master)
+	case kindPingReplies:
+		resp.Minions = req.newPingReplies()
 	case kindReturns:
 		var returns []Return
 		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)

@@ -233,7 +233,7 @@ func TestRemoteTransportErrors(t *testing.T) {
 	}
 }
 
-// Although the other node sends ping replies in one response, they must not be delayed by machines that are down.
+// Machines that are down must not delay the replies that come through another node.
 func TestRemotePingReportsRepliesEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master := &recordingMaster{
@@ -245,7 +245,7 @@ func TestRemotePingReportsRepliesEarly(t *testing.T) {
 		err := m.PingEach(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
 			func(machine string) { repliedAfter[machine] = time.Since(start) })
 		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 ||
-			repliedAfter["m1"] != remotePingIdleTimeout || elapsed < 14*time.Second {
+			repliedAfter["m1"] != remotePingPollInterval || elapsed < 14*time.Second {
 			t.Errorf("replies = %v, err = %v after %s, want m1 reported early and a ping of 14s or more",
 				repliedAfter, err, elapsed)
 		}
@@ -306,35 +306,49 @@ func newDistantRemote(node string, master Master) *RemoteMaster {
 	}
 }
 
-// Each minion listens to another master, so every node waits in vain for one of the two that it is asked to ping.
+// Each minion listens to another master, so every node waits in vain for some of those that it is asked to ping.
 func TestLocateFindsMinionsOfSeveralOtherNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := []string{"m1", "m2", "m3"}
-		masters := []Master{&stubMaster{name: "a", keys: all, connected: all[:1]}}
-		others := map[string]*recordingMaster{}
-		for _, minion := range all[1:] {
-			others[minion] = &recordingMaster{stubMaster: stubMaster{keys: all, connected: []string{minion}}}
-			masters = append(masters, newDistantRemote("node of "+minion, others[minion]))
-		}
-		m := newStubMasters(Limits{})
-		m.opts.Masters = func() []Master { return masters }
+	const ms = time.Millisecond
+	for _, delays := range [][3]time.Duration{
+		{100 * ms, 100 * ms, 100 * ms},
+		{700 * ms, 800 * ms, 900 * ms}, // no reply before the ping is repeated
+		{100 * ms, 2000 * ms, 4000 * ms},
+		{3000 * ms, 1000 * ms, 4000 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			all := []string{"m1", "m2", "m3"}
+			var masters []Master
+			listensTo := map[string]*delayingMaster{}
+			for i, minion := range all {
+				master := &delayingMaster{delays: map[string]time.Duration{minion: delays[i]}}
+				master.name, master.keys = "own", all
+				listensTo[minion] = master
+				if i == 0 {
+					masters = append(masters, master)
+				} else {
+					masters = append(masters, newDistantRemote("node of "+minion, master))
+				}
+			}
+			m := newStubMasters(Limits{})
+			m.opts.Masters = func() []Master { return masters }
 
-		m.Locate(t.Context(), all)
-		for minion, other := range others {
-			other.published = nil
-			if _, err := m.Execute(t.Context(), newLaunch(1, minion), webJob, time.Now().Add(time.Minute)); err != nil {
-				t.Fatal(err)
+			m.Locate(t.Context(), all)
+
+			for minion, master := range listensTo {
+				master.published = nil
+				_, err := m.Execute(t.Context(), newLaunch(1, minion), webJob, time.Now().Add(time.Minute))
+				if err != nil || master.published == nil {
+					t.Errorf("delays %v: the job of %s didn't go through the master that it listens to, err = %v",
+						delays, minion, err)
+				}
 			}
-			if other.published == nil {
-				t.Errorf("the job of %s didn't go through the master that it listens to", minion)
-			}
-		}
-	})
+		})
+	}
 }
 
 // delayingMaster is a stub master whose minions take time to answer each ping. Minions without a delay are down.
 type delayingMaster struct {
-	stubMaster
+	recordingMaster
 	delays map[string]time.Duration
 }
 
@@ -370,6 +384,8 @@ func TestPingThroughOtherNodes(t *testing.T) {
 		{"slow minions, one node", nil, []delays{slow}},
 		{"slow minions, two nodes", nil, []delays{slow, slow}},
 		{"minions that have failed over", delays{"m1": quick}, []delays{{"m2": quick, "m3": quick}}},
+		{"slow minions that have failed over", delays{"m1": 3 * time.Second},
+			[]delays{{"m2": 3 * time.Second, "m3": 5 * time.Second}}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -394,7 +410,7 @@ func TestPingThroughOtherNodes(t *testing.T) {
 	}
 }
 
-// The request for the remaining minion has no time to publish. An error would mark the master as failing.
+// An error would mark the master as failing.
 func TestRemotePingSucceedsWithLateReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		master := &delayingMaster{delays: map[string]time.Duration{"m1": 1500 * time.Millisecond}}
@@ -407,19 +423,39 @@ func TestRemotePingSucceedsWithLateReply(t *testing.T) {
 	})
 }
 
-// A request that targets the expression reaches every minion, also those that have replied.
-func TestRemotePingAsksOnlyTheRestAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var all []string
-		for i := range 4 * maxMachinesPerListTarget {
-			all = append(all, fmt.Sprint("m", i))
-		}
-		const downCount = maxMachinesPerListTarget + 1
-		master := &stubMaster{keys: all, connected: all[downCount:]}
-		ping := Ping{Minions: all, By: TargetExpression{Type: "grain", Text: []string{"role:web"}}, Most: true}
-		err := newDistantRemote("n2", master).Ping(timeoutContext(t, pingTimeout), ping, func(string) {})
-		if err != nil || len(master.calls) != 3 || slices.Contains(master.calls[1:], master.calls[0]) {
-			t.Errorf("calls = %q, %v, want one for the expression, and two for lists", master.calls, err)
-		}
-	})
+func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
+	for _, isOlderNode := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			master := &delayingMaster{delays: map[string]time.Duration{
+				"m1": 3 * time.Second, "m2": time.Second, "m3": 100 * time.Millisecond,
+			}}
+			remote := newDistantRemote("n2", master)
+			ask, pings, polls := remote.Ask, 0, 0
+			remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+				var req remoteRequest
+				if err := cborDecoder.Unmarshal(request, &req); err != nil {
+					return nil, err
+				}
+				if req.Kind == kindPing {
+					pings++
+				} else if polls++; isOlderNode {
+					const unknownKind = 200
+					request, _ = cborEncoder.Marshal(&remoteRequest{Kind: unknownKind})
+				}
+				return ask(ctx, request)
+			}
+
+			var up []string
+			ping := Ping{Minions: []string{"m1", "m2", "m3", "down"}}
+			err := remote.Ping(timeoutContext(t, pingTimeout), ping, func(minion string) { up = append(up, minion) })
+
+			if err != nil || pings != 1 || !slices.Equal(up, []string{"m3", "m2", "m1"}) {
+				t.Errorf("older node: %t: up = %v, %v after %d pings, want three minions, each once, after one ping",
+					isOlderNode, up, err, pings)
+			}
+			if isOlderNode && polls != 1 {
+				t.Errorf("an older node was polled %d times, want once", polls)
+			}
+		})
+	}
 }
