@@ -16,7 +16,7 @@ func TestPagesShowEachValueOfSimilarErrors(t *testing.T) {
 	run := f.addRunWithOutput("backup", time.Hour, "xxxxxx", outputs...)
 	h := newHandler(t, f)
 	page := assertPageContains(t, h, "/ui/runs/"+run.ID)
-	assertInOrder(t, page, "5 machines whose output ends the same way", curl+"503", curl+"401")
+	assertInOrder(t, page, "5 machines that ended the same way", curl+"503", curl+"401")
 	for _, path := range []string{"/ui/", "/ui/timeline"} {
 		assertPageContains(t, h, path, "503", "401")
 	}
@@ -27,7 +27,7 @@ func TestRunPageClaimsOnlyWhatItHasRead(t *testing.T) {
 	end := strings.Repeat("copied\n", 2000)
 	run := f.addRunWithOutput("backup", time.Hour, "ooooo", end, "disk is full\n"+end, end, end, end)
 	h := newHandler(t, f)
-	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+run.ID, "5 machines whose output ends the same way"),
+	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+run.ID, "5 machines that ended the same way"),
 		"the same output")
 	assertPageContains(t, h, "/ui/runs/"+run.ID+"?q=absent", "in its name or its stored output")
 }
@@ -37,7 +37,7 @@ func TestRunPageCallsOutputSimilarIfNumbersDiffer(t *testing.T) {
 	run := f.addFailedRun("backup", time.Hour, "xxxxx", "error: process 470# has died")
 	page := assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "5 machines with similar output",
 		"process […] has died")
-	if strings.Contains(page, "ends the same way") {
+	if strings.Contains(page, "ended the same way") {
 		t.Error("different outputs are called the same")
 	}
 }

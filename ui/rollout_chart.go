@@ -19,6 +19,14 @@ type rolloutChart struct {
 	// Slowest is the machine with the longest turn.
 	Slowest, SlowestURL string
 	SlowestMillis       int64
+	// Wait is the longest time between turns. It is nil unless it took longer than the slowest turn.
+	Wait *rolloutWait
+}
+
+// rolloutWait is a time in which no machine had its turn, for example because the next one waited for a resource.
+type rolloutWait struct {
+	Next, NextURL string // the machine whose turn ended the wait
+	Millis        int64
 }
 
 // machineTurn is the time from a machine's launch until its result.
@@ -52,7 +60,21 @@ func (p *page) newRolloutChart(run *saltpeter.Run) *rolloutChart {
 		timeChart: p.newTimeChart(turns[0].launched, last.ended, rows, nil),
 		Slowest:   slowest.machine, SlowestURL: machineOutputURL(run.ID, slowest.machine),
 		SlowestMillis: int64(slowest.ended - slowest.launched),
+		Wait:          findLongestWait(run.ID, turns, slowest.ended-slowest.launched),
 	}
+}
+
+// findLongestWait returns the longest wait between turns, or nil if none is longer than limit and a second.
+func findLongestWait(run string, turns []machineTurn, limit api.Time) (wait *rolloutWait) {
+	longest, busyUntil := max(limit, 1000), turns[0].ended
+	for _, turn := range turns {
+		if gap := turn.launched - busyUntil; gap > longest {
+			longest = gap
+			wait = &rolloutWait{Next: turn.machine, NextURL: machineOutputURL(run, turn.machine), Millis: int64(gap)}
+		}
+		busyUntil = max(busyUntil, turn.ended)
+	}
+	return wait
 }
 
 // findTurns returns the turns that have begun, in their order. Unfinished ones end now.

@@ -303,7 +303,7 @@ func TestRunPageReportsDroppedOutput(t *testing.T) {
 	f := newBackupFleet()
 	r := f.addRun("backup", f.ago(time.Hour), "xxxxxk", func(r *saltpeter.Run) { r.OutputDropped = true })
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "output was deleted to make room"),
-		"No output", "ends the same way", "Raw")
+		"No output", "ended the same way", "Raw")
 }
 
 func TestPagesReportMissingOutput(t *testing.T) {
