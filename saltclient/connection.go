@@ -150,11 +150,17 @@ func (c *masterConnection) ping(
 		return err
 	}
 
+	var hasReply atomic.Bool
 	onReply := func(machine string) {
+		hasReply.Store(true)
 		c.recordMinionReply()
 		answered(machine)
 	}
 	return c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error {
-		return c.getMaster().Ping(ctx, ping, onReply)
+		err := c.getMaster().Ping(ctx, ping, onReply)
+		if hasReply.Load() && ctx.Err() != nil {
+			return nil // the master works, and the caller has stopped waiting for the other minions
+		}
+		return err
 	})
 }

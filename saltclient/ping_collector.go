@@ -20,7 +20,7 @@ type pingCollector struct {
 	up        map[string]bool // machines that have replied
 	repliedAt time.Time       // when the last of them did
 	idleTimer *time.Timer     // calls cancel after idleTimeout; nil until the first reply
-	// sent is true once a master has completed the ping or delivered a reply.
+	// sent is true once a master has completed the ping. One that fails after its first replies has not.
 	sent bool
 	errs []error
 }
@@ -60,7 +60,6 @@ func (p *pingCollector) handleReply(machine string) {
 func (p *pingCollector) recordReply(machine string) (isFirst bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sent = true
 	if p.up[machine] {
 		return false
 	}

@@ -459,3 +459,46 @@ func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
 		})
 	}
 }
+
+// The minions that have yet to reply must not count as down.
+func TestPingFailsIfLinkBreaksAfterFirstReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		remote := newDistantRemote("n2", &delayingMaster{
+			delays: map[string]time.Duration{"m1": 100 * time.Millisecond, "m2": 2 * time.Second},
+		})
+		ask, breaksAt := remote.Ask, time.Now().Add(time.Second)
+		remote.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+			linkCtx, cancel := context.WithDeadline(ctx, breaksAt)
+			defer cancel()
+			response, err := ask(linkCtx, request)
+			if linkCtx.Err() != nil {
+				return nil, fmt.Errorf("%w: the link broke", ErrOutcomeUnknown)
+			}
+			return response, err
+		}
+		m := newStubMasters(Limits{})
+		m.opts.Masters = func() []Master { return []Master{remote} }
+
+		if up, err := m.Ping(timeoutContext(t, pingTimeout), []string{"m1", "m2"}); err == nil {
+			t.Errorf("Ping = %v, nil, want an error", up)
+		}
+	})
+}
+
+func TestPingThatCallerEndsSucceedsAndLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMasterConnection(Limits{InFlight: 1, Publishes: 1, Bytes: 1 << 20})
+		master := &delayingMaster{delays: map[string]time.Duration{"m1": 100 * time.Millisecond}}
+		const isOnlyMaster = true
+		c.setMaster(newDistantRemote("n2", master), isOnlyMaster)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		if err := c.ping(ctx, pingTimeout, Ping{Minions: []string{"m1", "down"}}, func(string) { cancel() }); err != nil {
+			t.Errorf("err = %v, want none, because it would count as a failed publish", err)
+		}
+		for id := range servedPings.Range {
+			t.Errorf("the other node still has the ping %v", id)
+		}
+	})
+}
