@@ -156,11 +156,11 @@ func (c *masterConnection) ping(
 		c.recordMinionReply()
 		answered(machine)
 	}
-	return c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error {
-		err := c.getMaster().Ping(ctx, ping, onReply)
-		if hasReply.Load() && ctx.Err() != nil {
-			return nil // the master works, and the caller has stopped waiting for the other minions
-		}
-		return err
+	err := c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) error {
+		return c.getMaster().Ping(ctx, ping, onReply)
 	})
+	if callerStoppedWaiting := hasReply.Load() && ctx.Err() != nil; callerStoppedWaiting {
+		err = nil
+	}
+	return err
 }

@@ -1,6 +1,8 @@
 package saltclient
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -81,7 +83,7 @@ type callMetrics struct {
 
 // countCall updates the metrics for one call. publishedBytes is 0 unless the call was a publish.
 func (c *masterConnection) countCall(publishedBytes int, err error) {
-	failed := !indicatesHealthyMaster(err)
+	failed := !indicatesHealthyMaster(err) && !errors.Is(err, context.Canceled)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

@@ -36,7 +36,7 @@ const (
 const needAllMachines = 0
 
 // Ping pings machines, and returns those that reply. It returns when all machines have replied, or at ctx's deadline.
-// An error means that no master could send the ping.
+// An error means that no master completed the ping.
 func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
 	return m.pingAndRecordMissedReplies(ctx, machines, pingOptions{})
 }
@@ -153,7 +153,7 @@ type pingOptions struct {
 	onReply func(machine string)
 }
 
-// ping pings machines, and returns those that reply. An error means that no master could send the ping.
+// ping pings machines, and returns those that reply. An error means that no master completed the ping.
 func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions) ([]string, error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {

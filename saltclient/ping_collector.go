@@ -20,7 +20,7 @@ type pingCollector struct {
 	up        map[string]bool // machines that have replied
 	repliedAt time.Time       // when the last of them did
 	idleTimer *time.Timer     // calls cancel after idleTimeout; nil until the first reply
-	// sent is true once a master has completed the ping. One that fails after its first replies has not.
+	// sent is true once a master has completed the ping.
 	sent bool
 	errs []error
 }
@@ -107,16 +107,17 @@ func (p *pingCollector) unanswered(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
 }
 
-// respondingMachines returns the machines that replied to the ping. It returns an error if no master managed to send
-// the ping. It also stops the idle timer.
+// respondingMachines returns the machines that replied to the ping. If no master completed it, the others may be up
+// too, and it also returns an error. It stops the idle timer.
 func (p *pingCollector) respondingMachines(machines []string) ([]string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.idleTimer != nil {
 		p.idleTimer.Stop()
 	}
+	up := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] })
 	if !p.sent {
-		return nil, errors.Join(p.errs...)
+		return up, errors.Join(p.errs...)
 	}
-	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
+	return up, nil
 }

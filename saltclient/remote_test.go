@@ -479,8 +479,8 @@ func TestPingFailsIfLinkBreaksAfterFirstReply(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{remote} }
 
-		if up, err := m.Ping(timeoutContext(t, pingTimeout), []string{"m1", "m2"}); err == nil {
-			t.Errorf("Ping = %v, nil, want an error", up)
+		if up, err := m.Ping(timeoutContext(t, pingTimeout), []string{"m1", "m2"}); err == nil || len(up) != 1 {
+			t.Errorf("Ping = %v, %v, want m1 and an error", up, err)
 		}
 	})
 }
@@ -494,8 +494,16 @@ func TestPingThatCallerEndsSucceedsAndLeavesNothing(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 
-		if err := c.ping(ctx, pingTimeout, Ping{Minions: []string{"m1", "down"}}, func(string) { cancel() }); err != nil {
-			t.Errorf("err = %v, want none, because it would count as a failed publish", err)
+		err := c.ping(ctx, pingTimeout, Ping{Minions: []string{"m1", "down"}}, func(string) {
+			c.recordFailure(ErrUnreachable) // another call fails after the reply
+			cancel()
+		})
+
+		if err != nil || c.counts.failedPublishes > 0 {
+			t.Errorf("err = %v, with %v failed publishes, want none", err, c.counts.failedPublishes)
+		}
+		if c.isWorking() {
+			t.Error("the end of the ping has cleared a later failure")
 		}
 		for id := range servedPings.Range {
 			t.Errorf("the other node still has the ping %v", id)
