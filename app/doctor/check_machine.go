@@ -37,7 +37,7 @@ type machineInfo struct {
 	// SilentMaster is the machine's master if none of that master's minions respond, and otherwise nil.
 	SilentMaster *saltclient.MasterState
 	HasStandby   bool              // a standby wrapper is waiting on the machine for a command
-	PingErr      error             // set if the ping could not be sent
+	PingErr      error             // set if no master completed the ping
 	SelfCheckErr error             // set if the wrapper's self-check could not be requested
 	Reply        *saltclient.Reply // the reply to the wrapper's self-check, or nil
 	// Dialed holds the wrapper's attempts to reach the gateways, once checkMachine has parsed Reply. It stays nil
@@ -101,7 +101,7 @@ func (c *machineChecker) checkKeyAccepted() bool {
 
 // checkPing adds a finding about the ping, and reports whether the machine responded.
 func (c *machineChecker) checkPing() bool {
-	if c.machine.PingErr != nil {
+	if c.machine.PingErr != nil && !c.machine.Up {
 		c.addProblem(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s",
 			health.OneLine(c.machine.PingErr))
 		return false

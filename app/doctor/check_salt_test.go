@@ -26,6 +26,8 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 			"fail ping: minion web-2 does not answer test.ping within 6s: is salt-minion running there?", ""},
 		"renamed": {machineInfo{SameKey: []string{"web-9"}}, []saltclient.MasterState{responsive},
 			"fail ping: minion web-2 does not answer, and web-9 has the same key: both names are one machine", ""},
+		"it answers before the ping fails": {machineInfo{Up: true, PingErr: saltclient.ErrOutcomeUnknown},
+			[]saltclient.MasterState{responsive}, "ok ping: answers", ""},
 		"none answers": {machineInfo{}, []saltclient.MasterState{silent},
 			"fail ping: minion web-2 does not answer test.ping within 6s: salt01 works, but none of its minions " +
 				"answers", "fail minions: salt01 works, but"},
