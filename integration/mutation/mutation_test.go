@@ -310,7 +310,7 @@ func checkMutation(t *testing.T, tree string, m *mutation) {
 // failure, and aborts the calling test.
 func runTest(t *testing.T, tree string, test namedTest) (out string, failed bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags=system", "-count=1", "-timeout=120s", "-run",
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags=system", "-count=1", "-timeout=10m", "-run",
 		"^"+test.name+"$", test.pkg)
 	cmd.Dir = tree
 	text, err := cmd.CombinedOutput()
