@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/files"
@@ -20,6 +21,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.Report:             peer.NewLeaderHandler(a.ingest.Report),
 		peer.RefuseLock:         peer.NewLeaderHandler(a.ingest.RefuseLock),
 		peer.Heartbeats:         peer.NewLeaderHandler(a.ingest.Heartbeats),
+		peer.ConfirmRunning:     peer.NewLeaderHandler(a.confirmRunning),
 		peer.CommitCommand:      peer.NewLeaderHandler(a.committer.HandleRequest),
 		peer.RemoveMember:       peer.NewLeaderHandler(a.admitter.Remove),
 		peer.TransferLeadership: peer.NewLeaderHandler(a.admitter.TransferLeadership),
@@ -45,6 +47,11 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		}),
 	}
 	return peer.NewHandlers(onLeader, onEveryNode)
+}
+
+func (a *App) confirmRunning(_ context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
+	a.scheduler.ConfirmRunning(refs)
+	return struct{}{}, nil
 }
 
 // handleLeaderRequest handles a request that a node sent to the leader.

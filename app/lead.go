@@ -132,7 +132,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		return a.voters.TransferIfUnfit(ctx, a.opts.Node.AvoidLeading, writeTime, a.log)
 	})
 	g.Go(func() error { return a.newEventForwarder().Lead(ctx, leadership) })
-	watcher := a.newAlertWatcher()
+	watcher := a.newAlertWatcher(leadership.Term())
 	g.Go(func() error { return watcher.Lead(ctx, leadership) })
 	g.Go(func() error { return watcher.ReportJobs(ctx, leadership) })
 	g.Go(func() error {
@@ -146,9 +146,11 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	return g.Wait()
 }
 
-func (a *App) newAlertWatcher() *alerts.Watcher {
+func (a *App) newAlertWatcher(term uint64) *alerts.Watcher {
 	return &alerts.Watcher{
 		State:         a.state,
+		Term:          term,
+		ConfirmedRuns: a.scheduler.ConfirmedRuns,
 		Cluster:       a.members.Inspect,
 		Salt:          a.salt.Problem,
 		Wall:          a.wallClock,

@@ -132,7 +132,7 @@ func TestNodeSetsEveryOption(t *testing.T) {
 	finder := optionFinder{isSet: map[string]bool{}, visited: map[uintptr]bool{}}
 
 	for _, root := range []any{
-		a, stateOptions, clusterConfig, a.newAlertWatcher(), a.newOutageReporter(), a.newDiskFailureReporter(),
+		a, stateOptions, clusterConfig, a.newAlertWatcher(1), a.newOutageReporter(), a.newDiskFailureReporter(),
 		a.salt.Launcher(&settings),
 	} {
 		finder.visit(reflect.ValueOf(root))

@@ -108,6 +108,22 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
+// ConfirmRunning records that the wrappers of the given targets say that their commands are still running.
+func (s *Scheduler) ConfirmRunning(refs []saltpeter.TargetRef) {
+	if l := s.current.Load(); l != nil {
+		l.silence.confirmRunning(refs)
+	}
+}
+
+// ConfirmedRuns returns the numbers of the runs with a command that was confirmed as running in this term, and that
+// has no result yet.
+func (s *Scheduler) ConfirmedRuns() map[uint64]bool {
+	if l := s.current.Load(); l != nil {
+		return l.silence.confirmedRuns(l.state.View())
+	}
+	return nil
+}
+
 // WrapperConnected records that a wrapper has connected. The connection normally counts as a sign of life for the
 // wrapper's target. The wrapper's boot ID is used to detect a reboot of its machine.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {

@@ -52,6 +52,29 @@ func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duratio
 	t.targets[ref].recordContact(now) // does nothing if the target is nil (not watched)
 }
 
+func (t *silenceTracker) confirmRunning(refs []saltpeter.TargetRef) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, ref := range refs {
+		if target := t.targets[ref]; target != nil {
+			target.isConfirmedRunning = true
+		}
+	}
+}
+
+func (t *silenceTracker) confirmedRuns(view View) map[uint64]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	runs := make(map[uint64]bool)
+	for ref, target := range t.targets {
+		if target.isConfirmedRunning && !runs[ref.Run] {
+			stored, _ := view.Target(ref) // a target is watched for a while after its result
+			runs[ref.Run] = stored.Won
+		}
+	}
+	return runs
+}
+
 // lastContactOf returns the time of the last sign of a wrapper for the target, or never if it isn't watched.
 func (t *silenceTracker) lastContactOf(ref saltpeter.TargetRef) time.Duration {
 	t.mu.Lock()

@@ -42,6 +42,8 @@ type watchedTarget struct {
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.
 	wrapperSeen bool
+	// isConfirmedRunning is true once the wrapper, or else Salt, has told this leader that the command is running.
+	isConfirmedRunning bool
 	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
 	failReason string
 	// failState is the state in which to end the target if failReason is set.

@@ -39,6 +39,7 @@ func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 			return
 		case err == nil:
 			w.recordMachinesAlive(running)
+			w.leader.silence.confirmRunning(w.targetsOn(running))
 			w.commitTargetReports(ctx, w.reportsForNewlyStarted(unfinished, running))
 		case errors.Is(err, errLauncherNeedsWrapper):
 			// This launcher can never make the query. If that counted as a heartbeat, the run would never end.
@@ -64,12 +65,20 @@ func (w *wrapperlessLaunch) queryMachinesStillRunning(
 // recordMachinesAlive records a sign of life for the launch's targets on the given machines.
 func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 	now := w.leader.clock.now()
-	alive := sets.Of(machines)
+	for _, ref := range w.targetsOn(machines) {
+		w.leader.silence.recordContact(ref, now)
+	}
+}
+
+// targetsOn returns the launch's targets on the given machines.
+func (w *wrapperlessLaunch) targetsOn(machines []string) (refs []saltpeter.TargetRef) {
+	isWanted := sets.Of(machines)
 	for i, machine := range w.launch.Machines { // Targets[i] is the index of Machines[i] in the run
-		if alive[machine] {
-			w.leader.silence.recordContact(saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]}, now)
+		if isWanted[machine] {
+			refs = append(refs, saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]})
 		}
 	}
+	return refs
 }
 
 // reportsForNewlyStarted returns an UpdateStarted report for each target whose command is running, unless the cluster

@@ -308,7 +308,18 @@ func (s *Session) sendHeartbeatIfDue(l *gatewayLink) {
 	if len(l.controlQueue) < stalledQueueLength {
 		l.enqueueRequest(&wire.Message{
 			Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds(), CanCheck: true,
+			Running: l.runningOrdinals(),
 		}, s.now)
 	}
 	s.wakeNoLaterThan(s.now.Add(s.heartbeatInterval))
+}
+
+// runningOrdinals returns the numbers of the connection's runs whose commands are being prepared or are running.
+func (l *gatewayLink) runningOrdinals() (ordinals []int) {
+	for _, attached := range l.runs {
+		if phase := attached.run.phase; phase == phasePreparing || phase == phaseRunning {
+			ordinals = append(ordinals, attached.number)
+		}
+	}
+	return ordinals
 }

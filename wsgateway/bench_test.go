@@ -71,6 +71,7 @@ func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]s
 }
 
 func (l *benchLeader) Lock(context.Context, saltpeter.LockRefusal) error                 { return nil }
+func (l *benchLeader) ConfirmRunning(context.Context, []saltpeter.TargetRef) error       { return nil }
 func (l *benchLeader) Heard(context.Context, []saltpeter.TargetRef) error                { return nil }
 func (l *benchLeader) Verify(context.Context, string, *wire.IdentityProof, []byte) error { return nil }
 

@@ -28,6 +28,7 @@ type fakeLeader struct {
 
 	targets    map[saltpeter.TargetRef]*fakeTarget
 	heartbeats map[saltpeter.TargetRef]int
+	running    []saltpeter.TargetRef // as ConfirmRunning got them
 	calls      map[string]int
 	updates    int
 	locks      []saltpeter.LockRefusal
@@ -287,6 +288,13 @@ func (l *fakeLeader) Heard(_ context.Context, refs []saltpeter.TargetRef) error 
 	for _, ref := range refs {
 		l.heartbeats[ref]++
 	}
+	return nil
+}
+
+func (l *fakeLeader) ConfirmRunning(_ context.Context, refs []saltpeter.TargetRef) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.running = append(l.running, refs...)
 	return nil
 }
 

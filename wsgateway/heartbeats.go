@@ -52,7 +52,8 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 		if !target.holdsGrant || target.finished {
 			continue
 		}
-		s.gateway.heartbeats.add(target.ref)
+		_, isRunning := slices.BinarySearch(msg.Running, target.ordinal)
+		s.gateway.heartbeats.add(target.ref, isRunning)
 
 		// If updates are still missing, repeat the request to resend them.
 		if target.hasGap && !target.isOutputPaused() && s.hasRoomToResume() {
@@ -70,23 +71,24 @@ type heartbeatForwarder struct {
 	log    *slog.Logger
 	added  chan struct{} // signals a new heartbeat, so that an idle node needs no timer
 
-	mu   sync.Mutex
-	refs map[saltpeter.TargetRef]struct{} // the targets that have sent a heartbeat since the last flush
+	mu sync.Mutex
+	// isRunning has the targets that have sent a heartbeat since the last flush, and whether their commands were running.
+	isRunning map[saltpeter.TargetRef]bool
 }
 
 func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *heartbeatForwarder {
 	return &heartbeatForwarder{
-		leader: leader,
-		limits: limits,
-		log:    log,
-		added:  make(chan struct{}, 1),
-		refs:   map[saltpeter.TargetRef]struct{}{},
+		leader:    leader,
+		limits:    limits,
+		log:       log,
+		added:     make(chan struct{}, 1),
+		isRunning: map[saltpeter.TargetRef]bool{},
 	}
 }
 
-func (h *heartbeatForwarder) add(ref saltpeter.TargetRef) {
+func (h *heartbeatForwarder) add(ref saltpeter.TargetRef, isRunning bool) {
 	h.mu.Lock()
-	h.refs[ref] = struct{}{}
+	h.isRunning[ref] = isRunning
 	h.mu.Unlock()
 	sleep.NotifyNonBlocking(h.added)
 }
@@ -112,14 +114,20 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 // would make its target seem more recently alive than it was. New heartbeats arrive within seconds anyway.
 func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	h.mu.Lock()
-	refs := slices.Collect(maps.Keys(h.refs))
-	clear(h.refs)
+	refs := slices.Collect(maps.Keys(h.isRunning))
+	running := slices.DeleteFunc(slices.Clone(refs), func(ref saltpeter.TargetRef) bool { return !h.isRunning[ref] })
+	clear(h.isRunning)
 	h.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask) // Ask is the timeout for calls to the leader
 	defer cancel()
 	for chunk := range slices.Chunk(refs, maxHeartbeatsPerCall) {
 		if err := h.leader.Heard(ctx, chunk); err != nil {
+			return err
+		}
+	}
+	for chunk := range slices.Chunk(running, maxHeartbeatsPerCall) {
+		if err := h.leader.ConfirmRunning(ctx, chunk); err != nil {
 			return err
 		}
 	}

@@ -351,10 +351,10 @@ func TestSecondWrapperIsRejected(t *testing.T) {
 			t.Fatalf("rejection = %+v, want it final with a reason", m)
 		}
 		// The second wrapper's heartbeats must not count for the grant holder.
-		second.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+		second.send(&wire.Message{Type: wire.TypeBeat, N: 1, Running: []int{0}})
 		second.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
-		if leader.heartbeatCount(testRef) != 0 {
+		if leader.heartbeatCount(testRef) != 0 || len(leader.running) > 0 {
 			t.Fatal("the rejected wrapper's heartbeat was counted for the target")
 		}
 		holder.send(&wire.Message{Type: wire.TypeBeat, N: 1})

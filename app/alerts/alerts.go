@@ -27,8 +27,6 @@ import (
 const (
 	// checkInterval is how often the leader checks whether to raise or clear alerts.
 	checkInterval = 10 * time.Second
-	// resultsWait is how long wrappers may take to deliver the results that had to wait for the cluster.
-	resultsWait = 35 * time.Second
 	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
 	// alert is cleared. That way, restarting a node or Salt master causes no notification.
 	debounceDelay = time.Minute
@@ -41,6 +39,9 @@ const (
 // Watcher periodically checks for conditions that users must be notified of. The fields after Wall may be nil.
 type Watcher struct {
 	State *fsm.Store
+	Term  uint64 // the Raft term in which this node leads
+	// ConfirmedRuns returns the runs of which this leader has been told that a command is still running.
+	ConfirmedRuns func() map[uint64]bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
 	// Salt returns the reason why no machine can be reached, or "" if some can.
@@ -57,8 +58,8 @@ type Watcher struct {
 	// RefusesOutput reports whether this node's disk is too full for output, behind which results then wait.
 	RefusesOutput func() bool
 
-	// resultsWaitUntil is the time until which a run that seems to be in progress may have ended long ago.
-	resultsWaitUntil time.Time
+	// leadingSince is when Lead began, and diskFullAt when a check last found the disk too full for output.
+	leadingSince, diskFullAt time.Time
 	// stalledChannels lists the channels of the jobs whose runs are overdue while results wait.
 	stalledChannels []string
 	// pendingSince holds the alerts that are waiting to be raised or cleared, and the time at which each began to wait.
@@ -75,10 +76,9 @@ type alertKey struct {
 // update can't be committed, the next check tries again.
 func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error {
 	w.pendingSince = nil
-	if w.State.View().UnfinishedCount() > 0 {
-		w.resultsWaitUntil = time.Now().Add(resultsWait)
-	}
-	for sleep.For(ctx, checkInterval) {
+	w.leadingSince = time.Now()
+	w.checkInheritedRuns(ctx, proposer)
+	for ; ctx.Err() == nil; sleep.For(ctx, checkInterval) {
 		view := w.State.View()
 		if !view.RulesActive(fsm.CodeRules2) {
 			continue // older clusters don't support alerts
@@ -97,30 +97,6 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 		}
 	}
 	return nil
-}
-
-// findOverdueRuns is like OverdueRuns, but calls no run late or hanging while its result may be on its way.
-func (w *Watcher) findOverdueRuns(view *fsm.View) *fsm.MarkLate {
-	w.stalledChannels = nil
-	isDiskFull := w.RefusesOutput != nil && w.RefusesOutput() && view.RulesActive(fsm.CodeRules7)
-	if isDiskFull {
-		w.resultsWaitUntil = time.Now().Add(resultsWait)
-	}
-	command := OverdueRuns(view, w.Wall())
-	if command == nil || time.Now().After(w.resultsWaitUntil) {
-		return command
-	}
-
-	for _, num := range slices.Concat(command.Runs, command.Hanging) {
-		run, _ := view.Run(num)
-		if status, ok := view.Job(run.Job); ok && isDiskFull {
-			w.stalledChannels = append(w.stalledChannels, status.Job.Notify...)
-		}
-	}
-	if len(command.Failing) == 0 {
-		return nil
-	}
-	return &fsm.MarkLate{Failing: command.Failing}
 }
 
 func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }

@@ -38,6 +38,10 @@ func OverdueRuns(view *fsm.View, now time.Time) *fsm.MarkLate {
 		}
 		return len(command.Hanging) < maxOverdueRuns
 	})
+	return nilIfEmpty(command)
+}
+
+func nilIfEmpty(command *fsm.MarkLate) *fsm.MarkLate {
 	if len(command.Runs)+len(command.Failing)+len(command.Hanging) == 0 {
 		return nil
 	}

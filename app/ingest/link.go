@@ -47,3 +47,9 @@ func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) err
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)
 	return err
 }
+
+// ConfirmRunning tells the leader that the commands of the given targets are still running.
+func (l LeaderClient) ConfirmRunning(ctx context.Context, refs []saltpeter.TargetRef) error {
+	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.ConfirmRunning, refs)
+	return err
+}

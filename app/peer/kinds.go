@@ -46,6 +46,8 @@ var (
 	FinishPush = LeaderKind{13, cluster.High}
 	// MatchJob asks the leader which machines a job has.
 	MatchJob = LeaderKind{14, cluster.Normal}
+	// ConfirmRunning tells the leader which commands are still running.
+	ConfirmRunning = LeaderKind{15, cluster.Normal}
 )
 
 // These are the requests to a specific node, which need not be the leader.

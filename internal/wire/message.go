@@ -225,6 +225,8 @@ type Message struct {
 
 	// N numbers the wrapper's heartbeats. The gateway's response repeats the number.
 	N uint64 `json:"n,omitempty"`
+	// Running is set in a wrapper's heartbeat. It lists the runs whose commands have no result yet, by their ordinals.
+	Running []int `json:"running,omitempty"`
 	// Stay is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no replacement
 	// could be started.
 	Stay bool `json:"stay,omitempty"`
