@@ -11,7 +11,7 @@ import (
 )
 
 // newestReleasedRules is the highest version of the rules that has a file in testdata/rules.
-const newestReleasedRules = 8
+const newestReleasedRules = 9
 
 // If this test fails, old and new nodes would reach different states from one log. Put the change behind unreleased
 // rules, and never record a released version again.

@@ -77,6 +77,9 @@ func (w *world) settings() saltpeter.Settings {
 			s.Resources["*"] = saltpeter.Resource{Most: 2, Each: w.chance(30)}
 		}
 	}
+	if w.hasSince(fsm.CodeRules9, "min_voters", 20) {
+		s.MinVoters = 2
+	}
 	if w.has("retention", 25) {
 		s.HistoryAge = 2 * time.Hour
 		s.HistoryRuns = pick(w, 1, 3, 100)

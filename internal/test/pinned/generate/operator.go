@@ -35,6 +35,10 @@ func (w *world) operate() {
 	case n < 90 && w.hasSince(fsm.CodeRules8, "newer backups", 6):
 		w.restoreNewerBackup()
 	case n < 90:
+	case n < 94 && w.hasSince(fsm.CodeSetVoters, "voters", 30):
+		w.apply(&fsm.SetVoters{Count: pick(w, 1, 2, 2, 3, 3, 5)})
+	case n < 97 && w.hasSince(fsm.CodeRules9, "recovered history", 20):
+		w.recover()
 	case w.has("rare commands", 40):
 		w.applyRareCommand()
 	}
@@ -123,8 +127,34 @@ func (w *world) backUpOrRestore() {
 		w.backup = w.backUp()
 		return
 	}
+	if w.hasSince(fsm.CodeRules9, "foreign backups", 40) {
+		w.backup = w.newForeignBackup()
+	}
 	w.restore(w.backup)
 	w.backup = nil
+}
+
+// newForeignBackup returns a backup of another cluster, which may have been recovered.
+func (w *world) newForeignBackup() []fsm.RestorePart {
+	other := &world{random: w.random, store: newStore(), now: w.now, features: map[string]bool{"restores": false}}
+	other.activateRules(pick(w, 8, 9))
+	other.apply(&fsm.InitCluster{ClusterID: "other"})
+	other.configure()
+	for range 15 {
+		other.step()
+	}
+	if w.chance(50) {
+		other.recover()
+	}
+	w.now = other.now
+	return other.backUp()
+}
+
+// recover begins an epoch as a recovered node does. The ID of the new history depends on that node.
+func (w *world) recover() {
+	begin := &fsm.BeginEpoch{Epoch: w.store.View().Epoch() + 1, Reason: "recovered"}
+	w.applyRequests(request{fsm.Envelope{Actor: "saltpeter recover", Origin: pick(w, "node a", "node b")}, begin})
+	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
 }
 
 // restoreNewerBackup restores a backup of a copy of the cluster that has run for longer.
@@ -157,7 +187,7 @@ func (w *world) restore(parts []fsm.RestorePart) {
 		part.ID = id
 		w.apply(&part)
 	}
-	w.apply(&fsm.Restore{ID: id, Parts: len(parts)})
+	w.apply(&fsm.Restore{ID: id, Parts: len(parts), Foreign: w.features["foreign backups"]})
 	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
 }
 
@@ -174,6 +204,9 @@ func (w *world) applyRareCommand() {
 	}
 	if w.maxCode >= fsm.CodeRules7 && w.chance(50) {
 		alerts[1].Channels = []string{"pager"}
+	}
+	if w.maxCode >= fsm.CodeRules9 && w.chance(50) {
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertVoters})
 	}
 	var host string
 	if w.maxCode >= fsm.CodeRules8 && w.chance(70) {
