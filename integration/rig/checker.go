@@ -21,6 +21,7 @@ type Evidence struct {
 	skips       map[string][]skipSeries // by job name
 	output      map[TargetKey][]byte
 	executions  map[TargetKey][]Execution
+	events      []event // about runs, machines and skips, from all epochs, in the order of their commits
 	// KilledWrappers holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run
 	// ID.
 	KilledWrappers map[TargetKey]bool
@@ -30,7 +31,7 @@ type Evidence struct {
 
 	// nodeEvents holds the node events in each node's change feed, by node name. It is only collected if a member was
 	// removed.
-	nodeEvents map[string][]nodeEvent
+	nodeEvents map[string][]event
 	// deletedBytes is the number of bytes of each output that the test deleted from all nodes.
 	deletedBytes map[TargetKey]int
 	// gapBytes is the number of bytes that the API reports as missing, for each output in deletedBytes.
@@ -269,7 +270,7 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
 	case "overlap":
-		c.checkOverlapSkip(reportTarget, job, run, target, len(executions))
+		c.checkSkippedMachine(reportTarget, job, run, target, len(executions))
 	case "not-started", "unreachable", "maintenance", "unmatched":
 		c.checkNotStarted(reportTarget, job, run, target, len(executions))
 	default:

@@ -29,9 +29,11 @@ func (c *checker) checkTicks(job *Job) {
 	}
 	c.countDiscardedRuns(job.Name, runsByTick)
 	if job.After != "" { // checkDependentRuns checks such jobs
+		c.checkSkippedStarts(job, nil)
 		return
 	}
 	skips := c.skipReasonsByTick(job)
+	c.checkSkippedStarts(job, skips)
 	for tick := c.history.JobsActiveAt.Unix() + 1; tick < c.finalWindow.startSent.Unix(); tick++ {
 		if !job.isDue(tick) {
 			continue
@@ -105,9 +107,7 @@ func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
 func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool {
 	switch reason {
 	case "overlap":
-		// docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or
-		// while the previous run is unfinished."
-		return !job.AllowOverlap && !job.OverlapByMachine && c.mayHaveBeenUnfinished(job, at)
+		return !job.AllowOverlap && !job.OverlapByMachine // checkSkippedStarts checks the cause
 	case "maintenance":
 		// A window must cover the tick, or the time at which the tick was decided.
 		// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
@@ -120,24 +120,6 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 	default:
 		return false
 	}
-}
-
-// mayHaveBeenUnfinished reports whether the cluster may have lacked a result of an earlier run at the given tick. A run
-// whose result had to wait shows when its command ended, and not when the result arrived.
-func (c *checker) mayHaveBeenUnfinished(job *Job, at time.Time) bool {
-	if c.history.skewAt(at) > 0 || c.decisionMayBeDiscarded(at) {
-		return true
-	}
-	waitingSince := at // the start of the earliest outage that may still delay results
-	for _, o := range c.history.nodeOutages {
-		if o.from.Before(waitingSince) && o.to.Add(outageSlack).After(at) {
-			waitingSince = o.from
-		}
-	}
-	return slices.ContainsFunc(c.runs, func(run Run) bool {
-		isEarlier := run.Job == job.Name && (run.Scheduled == nil || run.Scheduled.Before(at))
-		return isEarlier && (run.Ended == nil || run.Ended.Add(outageSlack).After(waitingSince))
-	})
 }
 
 // mayHaveMissedTick reports whether a skewed clock, an outage or an overloaded host explains why the job's tick at the

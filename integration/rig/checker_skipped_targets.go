@@ -1,10 +1,6 @@
 package rig
 
-import (
-	"slices"
-	"strings"
-	"time"
-)
+import "strings"
 
 // stopAfterFailuresText appears in the text of targets that were not started because too many others had failed.
 const stopAfterFailuresText = "stop_after_failures"
@@ -43,39 +39,4 @@ func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool 
 		}
 	}
 	return strings.Contains(target.Text, stopAfterFailuresText) && job.StopAfter > 0 && failures >= job.StopAfter
-}
-
-// checkOverlapSkip checks a target that was skipped because another run of the job was still running on its machine.
-// The target's text must name that run.
-// docs/jobs.md: "runs on the machines that are free, and skips the busy ones"
-func (c *checker) checkOverlapSkip(
-	reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int,
-) {
-	if startCount > 0 {
-		reportTarget("G4", "it was started")
-	}
-	blockerID, _, _ := strings.Cut(target.Text, " ")
-	blockerIndex := slices.IndexFunc(c.runs, func(o Run) bool {
-		return o.ID == blockerID && o.Job == run.Job && blockerID != run.ID
-	})
-	if job.AllowOverlap || blockerIndex < 0 {
-		reportTarget("overlap", "no other run is named that goes on there")
-		return
-	}
-	for _, other := range c.Targets[blockerID] {
-		if other.Machine != target.Machine {
-			continue
-		}
-		executions := c.executions[TargetKey{blockerID, target.Machine}]
-		// For a lost machine, docs/states.md: "By default, no second copy of the command starts on that machine
-		// meanwhile."
-		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) {
-			return
-		}
-		blockerEnd := time.Unix(0, executions[0].end.unixNano)
-		if blockerEnd.Add(outageSlack).After(*run.Claimed) {
-			return
-		}
-	}
-	reportTarget("overlap", "%s was over there", blockerID)
 }

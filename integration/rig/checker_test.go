@@ -52,6 +52,14 @@ func validEvidence() Evidence {
 		skips: map[string][]skipSeries{
 			"a": {{Reason: "overlap", First: *atSecond(20), Last: *atSecond(20), Count: 1}},
 		},
+		events: []event{
+			{Type: "run-claimed", Job: "a", Run: "a_10", Time: *atSecond(10.1)},
+			{Type: "machine-started", Job: "a", Run: "a_10", Machine: "m1", Time: *atSecond(10.1)},
+			{Type: "overlap", Job: "a", Run: "a_10", Time: *atSecond(20)},
+			{Type: "machine-result", Job: "a", Run: "a_10", Machine: "m1", Time: *atSecond(25)},
+			{Type: "run-finished", Job: "a", Run: "a_10", Time: *atSecond(25)},
+			{Type: "run-claimed", Job: "a", Run: "a_30", Time: *atSecond(30.1)},
+		},
 		output:         map[TargetKey][]byte{},
 		executions:     map[TargetKey][]Execution{},
 		KilledWrappers: map[TargetKey]bool{{"L4", "m1"}: true},
@@ -197,7 +205,6 @@ func TestCheckReportsViolations(t *testing.T) {
 			delete(e.executions, TargetKey{"a_30", "m1"})
 			e.jobs[0].OverlapByMachine = true
 			e.Targets["a_30"][0] = Target{Machine: "m1", State: "overlap", Text: "a_10 still goes on here"}
-			e.executions[key][0].end.unixNano = atSecond(30).Add(-outageSlack - time.Second).UnixNano()
 		}},
 		{"a machine that is left out for no run", "overlap", func(e *Evidence) {
 			delete(e.executions, TargetKey{"a_30", "m1"})
@@ -218,27 +225,47 @@ func TestCheckReportsViolations(t *testing.T) {
 	}
 }
 
-// An overlap needs an earlier run whose result may not have arrived.
-func TestOverlapSkipNeedsUnfinishedRun(t *testing.T) {
+func TestOverlapSkipNeedsRunningCommandOrMissingResult(t *testing.T) {
+	events := map[rune]event{
+		'c': {Type: "run-claimed"},
+		's': {Type: "machine-started", Machine: "m1"},
+		'r': {Type: "machine-result", Machine: "m1"},
+		'f': {Type: "run-finished"},
+		'O': {Type: "overlap"},
+	}
 	tests := []struct {
-		name             string
-		tick, outageFrom float64 // the outage lasts until second 80
-		want             bool
+		name, order string // order has a letter for each event
+		commandEnd  float64
+		isValid     bool
 	}{
-		{"before the first run", 5, 70, false},
-		{"during a run", 20, 70, true},
-		{"long after the last run", 60, 70, false},
-		{"in an outage that began as the run ended", 75, 30, true},
-		{"in an outage that began long after the run", 75, 70, false},
-		{"long after that outage", 120, 30, false},
+		{"while the command runs", "csOrf", 25, true},
+		{"while the result waits", "csOrf", 11, true},
+		{"before the machines are known", "cOsrf", 25, true},
+		{"while a lost command runs", "csrfO", 25, true},
+		{"before a lost command's result", "csrfOr", 11, true},
+		{"just after the result", "csrfO", 19.9, false},
+		{"after the result of a run that stays open", "csrOf", 11, false},
+		{"before the run", "Ocsrf", 25, false},
+		{"without an event", "csrf", 25, false},
 	}
 	for _, tt := range tests {
-		c := checker{Evidence: validEvidence()}
-		c.runs[0].Ended, c.runs[1].Ended = atSecond(25), atSecond(31)
-		c.history.RecordNodeOutage(*atSecond(tt.outageFrom), *atSecond(80))
-		if got := c.isValidSkipReason(c.jobs[0], *atSecond(tt.tick), "overlap"); got != tt.want {
-			t.Errorf("%s: overlap is valid = %t, want %t", tt.name, got, tt.want)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			e := validEvidence()
+			e.history.RecordNodeOutage(*atSecond(11), *atSecond(19))
+			e.executions[TargetKey{"a_10", "m1"}][0].end.unixNano = atSecond(tt.commandEnd).UnixNano()
+			e.events = nil
+			for _, letter := range tt.order {
+				next := events[letter]
+				next.Job, next.Run, next.Time = "a", "a_10", *atSecond(20)
+				e.events = append(e.events, next)
+			}
+
+			violations := Check(e)
+
+			if (len(violations) == 0) != tt.isValid {
+				t.Errorf("violations = %v, want valid = %t", violations, tt.isValid)
+			}
+		})
 	}
 }
 

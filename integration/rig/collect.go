@@ -57,7 +57,9 @@ func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *Ma
 			return e, err
 		}
 	}
-	return e, errors.Join(c.collectTargets(ctx, &e), c.collectGaps(ctx, &e), c.collectNodeEvents(ctx, &e))
+	return e, errors.Join(
+		c.collectTargets(ctx, &e), c.collectGaps(ctx, &e), c.collectNodeEvents(ctx, &e), c.collectRunEvents(ctx, &e),
+	)
 }
 
 // CollectFinished reads the finished runs, with their targets and output, and merges them into the given evidence.

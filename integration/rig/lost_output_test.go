@@ -72,13 +72,13 @@ func evidenceWithRemoval() Evidence {
 	e.history.removals = []*removal{
 		{name: "n2", sentAt: *atSecond(12), forgottenAt: *atSecond(13), replacedAt: *atSecond(16)},
 	}
-	newEvents := func() []nodeEvent {
-		return []nodeEvent{
+	newEvents := func() []event {
+		return []event{
 			{Time: *atSecond(1), Actor: "n1", Text: "v1"}, {Time: *atSecond(1), Actor: "n2", Text: "v1"},
 			{Time: *atSecond(13), Actor: "n2", Text: nodeForgottenText}, {Time: *atSecond(17), Actor: "n2", Text: "v1"},
 		}
 	}
-	e.nodeEvents = map[string][]nodeEvent{"n1": newEvents(), "n2": newEvents()}
+	e.nodeEvents = map[string][]event{"n1": newEvents(), "n2": newEvents()}
 	return e
 }
 
@@ -95,12 +95,12 @@ func TestCheckReportsRemovalViolations(t *testing.T) {
 	}{
 		{"never forgotten", func(e *Evidence) { e.nodeEvents["n2"] = slices.Delete(e.nodeEvents["n2"], 2, 3) }},
 		{"forgotten twice", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], event{
 				Time: *atSecond(14), Actor: "n2", Text: nodeForgottenText,
 			})
 		}},
 		{"a member is forgotten", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], event{
 				Time: *atSecond(14), Actor: "n3", Text: nodeForgottenText,
 			})
 		}},

@@ -2,11 +2,9 @@ package rig
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -16,14 +14,6 @@ type removal struct {
 	sentAt      time.Time
 	forgottenAt time.Time // time of the change feed event that reported the removal
 	replacedAt  time.Time // time at which a new node with this name was started, or zero
-}
-
-// nodeEvent is a change feed event about a node.
-type nodeEvent struct {
-	Type  string    `json:"type"`
-	Time  time.Time `json:"time"`
-	Actor string    `json:"actor"`
-	Text  string    `json:"text"`
 }
 
 const (
@@ -52,10 +42,10 @@ func (o *Operator) RemoveNode(ctx context.Context, n *Node) error {
 // CheckForgotten returns an error unless the change feed reports that the cluster has deleted its record of node n. On
 // success, it stores the time of the deletion in the history. n must be the most recently removed node.
 func (o *Operator) CheckForgotten(ctx context.Context, n *Node) error {
-	var events []nodeEvent
+	var events []event
 	body, err := o.Cluster.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)
 	if err == nil {
-		events, err = parseNodeEvents(body)
+		events, err = parseEvents(body, "node-changed")
 	}
 	if err != nil {
 		return err
@@ -87,37 +77,18 @@ func (o *Operator) RecordRejoin() {
 	o.History.removals[len(o.History.removals)-1].replacedAt = time.Now()
 }
 
-// parseNodeEvents returns the node-changed events in a stream of server-sent events.
-func parseNodeEvents(body []byte) ([]nodeEvent, error) {
-	var events []nodeEvent
-	for text := range strings.Lines(string(body)) {
-		data, ok := strings.CutPrefix(text, "data: ")
-		if !ok {
-			continue
-		}
-		var event nodeEvent
-		if err := json.Unmarshal([]byte(data), &event); err != nil {
-			return nil, fmt.Errorf("read event %q: %w", data, err)
-		}
-		if event.Type == "node-changed" {
-			events = append(events, event)
-		}
-	}
-	return events, nil
-}
-
 // collectNodeEvents reads the node events from each node's change feed, if any member was removed.
 func (c *Cluster) collectNodeEvents(ctx context.Context, e *Evidence) error {
 	if len(e.history.removals) == 0 {
 		return nil
 	}
-	e.nodeEvents = make(map[string][]nodeEvent)
+	e.nodeEvents = make(map[string][]event)
 	for _, n := range c.Nodes {
 		body, err := n.request(ctx, http.MethodGet, eventsPath, nil, nil)
 		if err != nil {
 			return fmt.Errorf("read events of %s: %w", n.Name, err)
 		}
-		if e.nodeEvents[n.Name], err = parseNodeEvents(body); err != nil {
+		if e.nodeEvents[n.Name], err = parseEvents(body, "node-changed"); err != nil {
 			return err
 		}
 	}
@@ -153,7 +124,7 @@ func (c *checker) checkRemovals() {
 }
 
 // removalBefore returns the latest removal of the event's node that precedes the event, or nil if there is none.
-func (c *checker) removalBefore(event nodeEvent) (last *removal) {
+func (c *checker) removalBefore(event event) (last *removal) {
 	for _, r := range c.history.removals {
 		if r.name == event.Actor && !event.Time.Before(r.sentAt.Add(-eventTimeSlack)) {
 			last = r

@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"slices"
-
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -74,9 +72,8 @@ func hasFailedEarlierTurn(view *fsm.View, r *saltpeter.Run, machine string) (has
 	return hasFailed
 }
 
-// checkOverlapSkips checks that a run skips the machines on which another run of its job is active, and no other
-// machines.
-func (w *world) checkOverlapSkips(view *fsm.View) {
+// checkBusyMachinesAreSkipped checks that a run skips the machines on which another run of its job is active.
+func (w *world) checkBusyMachinesAreSkipped(view *fsm.View) {
 	histories := w.commits.targetHistories()
 	for _, target := range histories {
 		r, ok := view.Run(target.ref.Run)
@@ -84,43 +81,18 @@ func (w *world) checkOverlapSkips(view *fsm.View) {
 			continue
 		}
 		def, ok := view.Definition(r.Digest)
+		first := target.changes[0]
 		// For allow_overlap, docs/jobs.md: "lets runs overlap freely"
-		if !ok || def.AllowOverlap {
+		if !ok || def.AllowOverlap || first.state.Final() {
 			continue
 		}
-		first := target.changes[0]
-		activeRun, possiblyActiveRun := "", ""
 		for _, other := range histories {
 			if other.job != target.job || other.machine != target.machine || other.ref.Run == target.ref.Run {
 				continue
 			}
-			before, after := other.statesAround(first.index)
-			switch {
-			case before.isActive() && after.isActive():
-				activeRun = other.run
-			case before.isActive() || after.isActive() || before.assumed || after.assumed:
-				// The other target began or ended in the same entry, or it is lost.
-				// docs/states.md: "By default, no second copy of the command starts on that machine meanwhile."
-				possiblyActiveRun = other.run
+			if before, after := other.statesAround(first.index); before.isActive() && after.isActive() {
+				w.history.failf("overlap", "%s takes %s in, where %s goes on", target.run, target.machine, other.run)
 			}
-		}
-		// An earlier run that names this machine may have been about to start there.
-		view.RunsOfJob(target.job, target.ref.Run, func(r *saltpeter.Run) bool {
-			hasEndedEarlier := r.State.Final() && r.EndedMillis < target.latest.EndedMillis && !w.plan.clocksJump
-			if slices.Contains(r.Machines, target.machine) && !hasEndedEarlier {
-				possiblyActiveRun = r.ID
-			}
-			return true
-		})
-		skipped := first.state == saltpeter.Overlapping
-		if skipped {
-			w.history.countEvent("left-out")
-		}
-		if skipped && activeRun == "" && possiblyActiveRun == "" {
-			w.history.failf("overlap", "%s leaves out %s, where no other run goes on", target.run, target.machine)
-		}
-		if !skipped && activeRun != "" && !first.state.Final() {
-			w.history.failf("overlap", "%s takes %s in, where %s goes on", target.run, target.machine, activeRun)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (w *world) checkAll() {
 	w.checkResourceLimits()
 	w.checkQueuedStarts(log, view)
 	w.checkStopAfterFailures(view)
-	w.checkOverlapSkips(view)
+	w.checkBusyMachinesAreSkipped(view)
 	w.checkMaintenance(log)
 	w.checkAckedWrites(log, view)
 	w.checkReplicas()

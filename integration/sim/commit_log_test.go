@@ -49,6 +49,7 @@ type stateChange struct {
 	index   uint64
 	state   saltpeter.TargetState
 	assumed bool
+	isBack  bool // the result is assumed, but the wrapper has reconnected
 }
 
 // stateAt returns the target's last state change that was committed at or before t, and whether there is one.
@@ -71,6 +72,7 @@ type commitLog struct {
 	acked         map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
 	startedRuns   map[uint64]bool                // runs that earlier entries started
 	firstSent     map[sentUpdate]time.Time
+	overlaps      overlapJudge
 	forgottenUpTo uint64 // see forgetRecords
 }
 
@@ -79,6 +81,10 @@ func newCommitLog(w *world) *commitLog {
 		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[saltpeter.TargetRef]*targetHistory{},
 		acked: map[saltpeter.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
 		firstSent: map[sentUpdate]time.Time{},
+		overlaps: overlapJudge{
+			hasResult: map[saltpeter.TargetRef]bool{}, unresolvedRuns: map[uint64]*saltpeter.Run{},
+			skipCounts: map[string]uint64{},
+		},
 	}
 }
 
@@ -157,6 +163,7 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 		})
 	}
 	c.checkOverlap(commit, view)
+	c.checkOverlapSkips(commit, view)
 	c.logCommands(proc, commit)
 }
 
@@ -351,12 +358,12 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 			}
 			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
 			c.targets[t.Ref] = hist
-			hist.changes = []stateChange{{commit.appliedAt, commit.index, t.State, t.Presumed}}
+			hist.changes = []stateChange{{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back}}
 		} else if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed || t.Back != hist.latest.Back {
 			if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed {
 				c.checkTransition(commit, hist, &t)
 			}
-			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed})
+			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back})
 			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q",
 				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -21,24 +20,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-const (
-	// Without SIM_SEEDS, TestSim runs up to defaultSeeds seeds, and starts no more after defaultTimeLimit. Two idle
-	// cores can run about 300 seeds in that time. The first minSeeds seeds to start always run, which takes a minute if
-	// 20 programs compete for two cores. Without the build tag "system", no others run.
-	//
-	// The default seeds are fixed, so that a new contributor's tests don't fail because of an undiscovered bug. Use
-	// "make sim" to search for such bugs.
-	defaultSeeds     = 250
-	defaultTimeLimit = 30 * time.Second
-	minSeeds         = 40
-)
-
 // minSeedsForRequiredEvents is large enough that no required event is missing by chance. The rarest occurs in about a
-// fifth of the seeds. If a busy host runs fewer seeds, the scenarios still cause each event.
+// fifth of the seeds. With fewer seeds, the scenarios still cause each event.
 const minSeedsForRequiredEvents = 100
 
 // requiredEvents lists the events that TestSim must cause at least once.
-var requiredEvents = []string{eventCaughtUp, eventPlannedRan, eventPlannedSkipped, eventPlannedCanceled}
+var requiredEvents = []string{
+	eventCaughtUp, eventPlannedRan, eventPlannedSkipped, eventPlannedCanceled, eventOverlapSkipped,
+}
 
 func TestMain(m *testing.M) {
 	if os.Getenv("SIM_ALIKE") == "" {
@@ -47,8 +36,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// The default seeds are fixed, so that a new contributor's tests don't fail because of an undiscovered bug. Use "make
+// sim" to search for such bugs.
 func TestSim(t *testing.T) {
-	runSeeds(t, newPlan, testenv.Seeds(minSeeds, defaultSeeds), requiredEvents)
+	runSeeds(t, newPlan, testenv.Seeds(40, 250), requiredEvents)
 }
 
 // TestSimRollingReboot patches and reboots all machines, beside other jobs and under random faults.
@@ -60,10 +51,6 @@ func TestSimRollingReboot(t *testing.T) {
 func runSeeds(t *testing.T, planOf func(seed uint64) *plan, defaultCount uint64, wantEvents []string) {
 	t.Helper()
 	firstSeed, numSeeds := selectedSeeds(t, defaultCount)
-	timeLimit := defaultTimeLimit
-	if os.Getenv("SIM_SEEDS") != "" {
-		timeLimit = 24 * time.Hour
-	}
 	deterministic := os.Getenv("SIM_ALIKE") != ""
 	if deterministic {
 		cryptotest.SetGlobalRandom(t, firstSeed)
@@ -71,17 +58,12 @@ func runSeeds(t *testing.T, planOf func(seed uint64) *plan, defaultCount uint64,
 	dir := memoryTempDir(t)
 	keyring, keyFile := newClusterKey(t)
 	stats := eventStats{counts: map[string]int{}}
-	startedAt, seedsStarted := time.Now(), atomic.Int64{}
+	startedAt := time.Now()
 	t.Run("seeds", func(t *testing.T) {
 		for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 			t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 				if !deterministic {
 					t.Parallel()
-				}
-				// Parallel subtests start in any order, so count them instead of comparing seeds.
-				if seedsStarted.Add(1) > minSeeds && time.Since(startedAt) > timeLimit {
-					// The summary reports how many seeds ran.
-					return
 				}
 				seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 				synctest.Test(t, func(t *testing.T) {

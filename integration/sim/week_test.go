@@ -219,6 +219,7 @@ func (w *world) forgetRecords() {
 	c.firstSent = map[sentUpdate]time.Time{}
 	c.acked = map[saltpeter.TargetRef]uint64{}
 	c.startedRuns = map[uint64]bool{}
+	clear(c.overlaps.hasResult)
 	maps.DeleteFunc(c.targets, func(_ saltpeter.TargetRef, t *targetHistory) bool { return t.latest.State.Final() })
 	c.mu.Unlock()
 

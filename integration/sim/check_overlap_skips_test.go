@@ -1,0 +1,154 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+const eventOverlapSkipped = "overlap-skipped"
+
+// overlapJudge judges each start or machine that is skipped because an earlier run is unfinished. It does so when the
+// skip is committed, and allows no time for anything. commitLog.mu guards its fields.
+//
+// docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or while the
+// previous run is unfinished."
+type overlapJudge struct {
+	// hasResult holds the targets whose wrappers an earlier entry has told that their result has arrived.
+	hasResult map[saltpeter.TargetRef]bool
+	// unresolvedRuns holds the runs that had no machines yet, before or after the current entry.
+	unresolvedRuns map[uint64]*saltpeter.Run
+	skipCounts     map[string]uint64 // by job
+}
+
+// checkOverlapSkips judges the skips of a new entry. view is the state after it. The caller must hold c.mu.
+func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
+	judge := &c.overlaps
+	stillUnresolved := map[uint64]*saltpeter.Run{}
+	view.Unfinished(func(r *saltpeter.Run) bool {
+		if r.Counts.Total() == 0 {
+			stillUnresolved[r.Num] = r
+		}
+		return true
+	})
+	maps.Copy(judge.unresolvedRuns, stillUnresolved)
+
+	view.Jobs("", func(status saltpeter.JobStatus) bool {
+		for _, skip := range judge.newSkips(view, &status) {
+			// A start that is skipped behind a run counts as missed if the leader was late. Only then has it a detail.
+			if skip.Reason == saltpeter.SkipOverlap || (skip.Reason == saltpeter.SkipMissed && skip.Detail != "") {
+				c.checkSkippedStart(commit, status.Job, skip)
+			}
+		}
+		return true
+	})
+	for _, num := range commit.affectedRuns() {
+		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+			target := c.targets[t.Ref]
+			if t.State == saltpeter.Overlapping && target.changes[len(target.changes)-1].index == commit.index {
+				c.checkSkippedMachine(commit, view, target)
+			}
+			return commit.setsTargets()
+		})
+	}
+
+	judge.unresolvedRuns = stillUnresolved
+	for _, result := range commit.results {
+		reports, _ := result.(fsm.ReportResult)
+		for _, answer := range reports.Answers {
+			judge.hasResult[answer.Ref] = judge.hasResult[answer.Ref] || answer.Done
+		}
+	}
+}
+
+// newSkips returns the series of skips that have begun or grown since the previous call for that job.
+func (j *overlapJudge) newSkips(view *fsm.View, status *saltpeter.JobStatus) (skips []saltpeter.Skip) {
+	added := int64(status.Skipped) - int64(j.skipCounts[status.Job.Name])
+	j.skipCounts[status.Job.Name] = status.Skipped
+	if added <= 0 {
+		return nil
+	}
+	for _, skip := range slices.Backward(view.Skips(status.Job.Name)) {
+		if added > 0 {
+			skips = append(skips, skip)
+		}
+		added -= int64(skip.Count)
+	}
+	return skips
+}
+
+func (c *commitLog) checkSkippedStart(commit *committedEntry, job *saltpeter.Job, skip saltpeter.Skip) {
+	c.w.history.countEvent(eventOverlapSkipped)
+	isOfJob := func(r *saltpeter.Run) bool { return r.Job == job.Name }
+	hasUnresolvedRun := slices.ContainsFunc(slices.Collect(maps.Values(c.overlaps.unresolvedRuns)), isOfJob)
+	isBusy, isLost := false, false
+	for _, target := range c.targets {
+		if target.job == job.Name && c.isBusy(commit, job, target) {
+			isBusy = true
+			isLost = isLost || target.latest.Presumed || target.latest.Replaced
+		}
+	}
+
+	switch {
+	case !isBusy && !hasUnresolvedRun:
+		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and nothing runs or lacks its result",
+			commit.index, job.Name, skip.Detail)
+	case job.AllowOverlap || job.Overlap == saltpeter.OverlapMachine:
+		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and its runs may overlap",
+			commit.index, job.Name, skip.Detail)
+	case job.Queue != "" && !hasUnresolvedRun && !isLost:
+		// docs/jobs.md: "Only one start waits, and further ones are skipped"
+		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and no other start waits",
+			commit.index, job.Name, skip.Detail)
+	}
+}
+
+func (c *commitLog) checkSkippedMachine(commit *committedEntry, view *fsm.View, skipped *targetHistory) {
+	c.w.history.countEvent("left-out")
+	run, _ := view.Run(skipped.ref.Run)
+	job, _ := view.Definition(run.Digest)
+	for _, other := range c.targets {
+		isComparable := other.job == skipped.job && other.machine == skipped.machine && other != skipped
+		if isComparable && c.isBusy(commit, job, other) {
+			return
+		}
+	}
+	// A run that names this machine may be about to start there.
+	for _, other := range c.overlaps.unresolvedRuns {
+		if other.Job == skipped.job && other.Num != run.Num && slices.Contains(other.Machines, skipped.machine) {
+			return
+		}
+	}
+	c.w.history.failf("overlap", "at %d %s leaves out %s, where nothing runs or lacks its result",
+		commit.index, skipped.run, skipped.machine)
+}
+
+// isBusy reports whether a target can justify a skip in the given entry: its command is really running, or is yet to
+// start, or its result hasn't arrived.
+func (c *commitLog) isBusy(commit *committedEntry, job *saltpeter.Job, target *targetHistory) bool {
+	before, after := target.statesAround(commit.index)
+	// With "reboot", the machine's turn lasts longer than its command.
+	if c.overlaps.hasResult[target.ref] && job.Reboot == nil {
+		return false
+	}
+	if before.isActive() || after.isActive() || before.isBack || after.isBack {
+		return true
+	}
+	if !before.assumed && !after.assumed {
+		return false
+	}
+
+	// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is lost"
+	// docs/jobs.md: "A machine that is down doesn't block the job, unless the job has number_of_targets or no wrapper."
+	return job.NumberOfTargets > 0 || !job.UseWrapper || c.w.executions.isRunning(target.run, target.machine)
+}
+
+func (execLog *executionLog) isRunning(run, machine string) bool {
+	execLog.mu.Lock()
+	defer execLog.mu.Unlock()
+	return slices.ContainsFunc(execLog.execs, func(e *execution) bool {
+		return e.run == run && e.machine == machine && e.endedAt.IsZero()
+	})
+}
