@@ -27,7 +27,8 @@ endif
 LESS_GC := GOGC=400 GOMEMLIMIT=1GiB
 PROGRAMS := ./cmd/saltpeter ./cmd/spctl ./cmd/sp_wrapper
 VERSION ?= $(shell deploy/version)
-GOBUILD = go build -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(VERSION)"
+link_flags = -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(1)"
+GOBUILD = go build $(call link_flags,$(VERSION))
 GOLANGCI_VERSION := v2.16.0
 GOLANGCI := bin/tools/$(GOLANGCI_VERSION)/golangci-lint
 UI := integration/ui

@@ -20,6 +20,7 @@ require (
 	github.com/hashicorp/raft v1.7.3 // consensus; cluster/DESIGN.md lists what we assume of it and of bbolt
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // Raft's log on disk
 	github.com/jedib0t/go-pretty/v6 v6.10.0 // spctl's tables, with wide characters
+	github.com/klauspost/compress v1.21.1 // tests: packs the releases' data; gzip's files are five times as large
 	github.com/prometheus/client_golang v1.25.0 // metrics
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
 	github.com/spf13/cobra v1.10.2 // spctl's command line

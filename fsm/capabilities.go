@@ -18,7 +18,7 @@ type Capabilities struct {
 
 // LocalCapabilities returns the capabilities of this binary.
 func LocalCapabilities() Capabilities {
-	return Capabilities{Commands: int(maxSupportedCode), Envelope: commandVersion, Snapshot: snapshotVersion}
+	return Capabilities{Commands: int(NewestCode), Envelope: commandVersion, Snapshot: snapshotVersion}
 }
 
 // Supports reports whether a node with these capabilities can apply all Raft commands whose codes are at most the given
@@ -39,7 +39,7 @@ func (n *NodeRecord) Capabilities() Capabilities {
 // commandFactory returns the function that creates an empty command for code, or nil if this binary doesn't support the
 // code.
 func commandFactory(code Code) func() Command {
-	if code > maxSupportedCode {
+	if code > NewestCode {
 		return nil
 	}
 	return commandFactories[code]

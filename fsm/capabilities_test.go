@@ -14,12 +14,12 @@ func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
 	if got := h.store.View().HighestUsedCode(); got != BaseCode {
 		t.Fatalf("HighestUsedCode() = %d, want BaseCode", got)
 	}
-	h.store.state.HighestCode = maxSupportedCode
+	h.store.state.HighestCode = NewestCode
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
-	if err != nil || s.HighestCode != maxSupportedCode {
+	if err != nil || s.HighestCode != NewestCode {
 		t.Fatalf("snapshot with the highest supported code was not read correctly: %v", err)
 	}
-	h.store.state.HighestCode = maxSupportedCode + 1
+	h.store.state.HighestCode = NewestCode + 1
 	_, _, err = readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
 		t.Fatalf("snapshot with a newer code: err = %v, want ErrNewer and ErrSnapshot", err)
@@ -30,7 +30,7 @@ func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
 // that rejected it would continue with a different state.
 func TestRestoreHaltsOnBackupFromNewerVersion(t *testing.T) {
 	h := newHarness(t)
-	h.store.state.HighestCode = maxSupportedCode + 1
+	h.store.state.HighestCode = NewestCode + 1
 	parts := h.takeBackup(false)
 	h.store.state.HighestCode = 0
 	for _, p := range parts {
@@ -48,8 +48,8 @@ func TestRestoreHaltsOnBackupFromNewerVersion(t *testing.T) {
 }
 
 func TestCapabilitiesCovers(t *testing.T) {
-	if caps := LocalCapabilities(); !caps.Supports(maxSupportedCode) || caps.Supports(maxSupportedCode+1) {
-		t.Errorf("local capabilities = %+v, want support up to exactly maxSupportedCode", caps)
+	if caps := LocalCapabilities(); !caps.Supports(NewestCode) || caps.Supports(NewestCode+1) {
+		t.Errorf("local capabilities = %+v, want support up to exactly NewestCode", caps)
 	}
 	if caps := (Capabilities{}); !caps.Supports(BaseCode) || caps.Supports(BaseCode+1) {
 		t.Error("zero Capabilities do not support codes up to exactly BaseCode")

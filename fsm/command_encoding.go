@@ -64,7 +64,7 @@ func Decode(b []byte) (Envelope, Command, error) {
 		return Envelope{}, nil, fmt.Errorf(
 			"%w: code %d version %d (this program knows codes up to %d, version %d: "+
 				"it is older than what the cluster has used)",
-			ErrUnknownCommand, code, version, maxSupportedCode, commandVersion)
+			ErrUnknownCommand, code, version, NewestCode, commandVersion)
 	}
 
 	var encoded encodedCommand

@@ -82,11 +82,11 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	if err := snapshotDecoder.Unmarshal(body, head); err != nil {
 		return fmt.Errorf("head: %w", err)
 	}
-	if head.HighestCode > maxSupportedCode {
+	if head.HighestCode > NewestCode {
 		return fmt.Errorf(
 			"%w: commands up to %d were used (this program knows codes up to %d: "+
 				"it is older than what the cluster has used)",
-			ErrNewer, head.HighestCode, maxSupportedCode)
+			ErrNewer, head.HighestCode, NewestCode)
 	}
 	if slices.Contains(head.Windows, nil) || slices.Contains(head.Downtimes, nil) {
 		return errors.New("head: an empty window or downtime")

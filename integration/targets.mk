@@ -7,7 +7,7 @@ RUN_RIG = go test -tags system -count=1 -v
 BUILD_OLD = go=$$(integration/find-go $$old); "$$go" build -C $$old
 
 .PHONY: race fuzz sim sim-week sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
-.PHONY: test-upgrade untidy test-production production-up production-down test-kernel
+.PHONY: test-upgrade record-release untidy test-production production-up production-down test-kernel
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt bench-sites
 
@@ -76,15 +76,25 @@ planted: mutations #: the same as mutations
 mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="./fsm ./cluster"
 	go run ./integration/mutation/random -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
 
-# Packages
+# Packages and upgrades
 
-test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and purge; SHORT=1: no upgrade
-	integration/packages/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
+NEWEST_RELEASE = $(shell sed -n 's/^var Commits = .*"\(.*\)"}$$/\1/p' integration/released/released.go)
+# Builds the programs of the commit OLD in the directory $$old/bin.
+BUILD_RELEASE = set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+  git archive $(or $(OLD),$(NEWEST_RELEASE)) | tar -x -C $$old; \
+  $(BUILD_OLD) -o bin/ $(call link_flags,0.0.0+$(or $(OLD),$(NEWEST_RELEASE))) $(PROGRAMS)
 
-test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or edits wait
-	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	git archive $(or $(OLD),043a218) | tar -x -C $$old; $(BUILD_OLD) ./cmd/saltpeter; \
-	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form
+test-packages: needs-root-packages #: install, upgrade from OLD (the newest release) and purge; SHORT=1: no upgrade
+	integration/packages/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),$(NEWEST_RELEASE)))
+
+test-upgrade: #: upgrade a cluster node by node from OLD (the newest release); TESTFLAGS
+	$(BUILD_RELEASE); \
+	OLD_PROGRAMS=$$old/bin go test -tags system,upgrade -vet=off -count=1 -run TestUpgrade $(TESTFLAGS) ./integration/form
+
+record-release: needs-root-system #: record what OLD (the newest release) stores, for integration/released
+	$(BUILD_RELEASE); go build -o $$old/record ./integration/released/record; \
+	unshare --pid --fork --kill-child --mount-proc --net --uts $$old/record $(or $(OLD),$(NEWEST_RELEASE)) $$old/bin \
+	  '$(CURDIR)/integration/released/testdata/$(or $(OLD),$(NEWEST_RELEASE)).tar.zst'
 
 # A virtual machine
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
@@ -57,6 +59,30 @@ func TestAdmitterRejectsDuplicateName(t *testing.T) {
 	}
 	if got := []string{roster.NameOf("2"), roster.NameOf("3")}; got[0] != "sp-2" || got[1] != "sp-3" {
 		t.Errorf("recorded names = %q, want sp-2 and sp-3", got)
+	}
+}
+
+// Such a node would halt at the first entry that it doesn't know.
+func TestAdmitterRejectsOlderProgram(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	roster := commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store}
+	admitter := &Admitter{
+		Membership: &Membership{}, Roster: roster, Node: &fakeLeader{}, Wall: time.Now,
+		Committer: &commit.Committer{Roster: roster, Members: store, Proposer: store, Wall: time.Now},
+	}
+	older := commit.LocalVersionInfo()
+	older.Version = "0.9"
+	older.Knows.Commands = int(fsm.NewestRules().Code()) - 1
+	program, err := cbor.Marshal(older)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	reason, err := admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "2", Name: "sp-2", Program: program})
+
+	const want = "its program (version 0.9) is older than what this cluster uses"
+	if err != nil || !strings.Contains(reason, want) {
+		t.Errorf("reason = %q, error %v; want %q", reason, err, want)
 	}
 }
 

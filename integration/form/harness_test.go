@@ -60,7 +60,6 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	buildBinaries = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(dir, "") })
-	buildOlderOnce = sync.OnceValues(func() (string, error) { return buildOlder(dir) })
 	code := m.Run()
 	if err := os.RemoveAll(dir); err != nil {
 		panic(err)

@@ -94,14 +94,3 @@ func TestConfigPushThroughFollower(t *testing.T) {
 	})
 	tc.assertOneRunPerTick(from)
 }
-
-// assertPushRejected checks that a push through node i is rejected because oldNode does not support it yet.
-func (tc *testCluster) assertPushRejected(i int, oldNode string) {
-	tc.t.Helper()
-	dir := tc.writePushDir(fmt.Sprintf("refused-%d", i), "fresh")
-	tc.waitFor("the refusal names "+oldNode, func(context.Context) (bool, error) {
-		got := tc.spctl(i, 5, "config", "push", dir)
-		return strings.Contains(got, "spctl config push: node "+oldNode+" (") &&
-			strings.Contains(got, "upgrade it first"), fmt.Errorf("%s", got)
-	})
-}

@@ -1,4 +1,4 @@
-//go:build system
+//go:build system && upgrade
 
 package form
 
@@ -6,85 +6,86 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
+	"reflect"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// TestUpgradeOneByOne upgrades three nodes from a version that lacks the newest commands, and downgrades one of them on
-// the way. Meanwhile, a job is due every second and a long run is active. A new command must be rejected until all
-// nodes support it. Once it has been used, the older version must be unable to run as a member or to join.
-func TestUpgradeOneByOne(t *testing.T) {
-	tc := newTestCluster(t)
-	olderBinary := tc.mustBuildOlder()
-	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
-	for i := 1; i <= 3; i++ {
-		tc.Nodes[i-1].Bin = olderBinary
-		tc.startNode(i, allAddrs...)
+// newReleasedCluster returns a test cluster whose nodes and wrappers are the programs in the directory OLD_PROGRAMS.
+func newReleasedCluster(t *testing.T) *testCluster {
+	t.Helper()
+	dir := os.Getenv("OLD_PROGRAMS")
+	if dir == "" {
+		t.Fatal("OLD_PROGRAMS is not set: run make test-upgrade")
 	}
-	tc.initCluster()
-	tc.waitHealthy(2)
-	tc.waitForFirstTick()
+	tc := newTestCluster(t)
+	for i := range 3 {
+		tc.Nodes[i].Bin = dir + "/saltpeter"
+	}
+	tc.Wrapper = dir + "/sp_wrapper"
+	if err := tc.WriteConfig(); err != nil {
+		t.Fatal(err)
+	}
+	return tc
+}
+
+// TestUpgradeOneByOne upgrades three nodes, and downgrades one of them on the way. Meanwhile, a job is due every second
+// and a long run is active.
+func TestUpgradeOneByOne(t *testing.T) {
+	tc := newReleasedCluster(t)
+	oldBinary := tc.Nodes[0].Bin
+	tc.formCluster()
 	from := time.Now()
 	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", Key: "long"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tc.assertNewCommandRejected(1, "n1", "n2", "n3")
 
 	tc.restartWithBinary(1, "")
-	tc.assertNewCommandRejected(1, "n2", "n3")
 	tc.restartWithBinary(2, "")
-	tc.assertNewCommandRejected(1, "n3")
-	tc.assertNewCommandRejected(3, "n3")
-	tc.restartWithBinary(2, olderBinary) // a downgrade is allowed until a new command is used
-	tc.assertNewCommandRejected(2, "n2", "n3")
+	tc.assertEqualStates()
+	tc.restartWithBinary(2, oldBinary) // a downgrade is allowed until the last node is upgraded
+	tc.assertEqualStates()
 	tc.restartWithBinary(2, "")
-	tc.assertNewCommandRejected(2, "n3")
 	tc.restartWithBinary(3, "")
-	tc.waitFor("the new command is taken", func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[2].CreateToken(ctx, "ci", "viewer", 0)
-		return err == nil, err
-	})
-	for i := 1; i <= 3; i++ {
-		got, err := tc.nodes[i].Tokens(t.Context(), false)
-		if err != nil || len(got.Items) != 1 {
-			t.Errorf("list on n%d = %+v, %v, want 1 item", i, got.Items, err)
-		}
-	}
-	tc.assertOlderBinaryRejected(olderBinary)
+
+	tc.assertEqualStates()
 	tc.assertLongRunOutput(longRun.Value.ID)
 	tc.assertOneRunPerTick(from)
 }
 
-// buildOlderOnce returns the path of a binary that lacks the commands added after the first version. It is built once
-// for all tests.
-var buildOlderOnce func() (string, error)
+// TestUpgradeWhileStartsWait upgrades node by node, so that any new rules take effect while runs are queued.
+func TestUpgradeWhileStartsWait(t *testing.T) {
+	tc := newReleasedCluster(t)
 
-func buildOlder(dir string) (string, error) {
-	cmd := exec.Command("go", "build", "-tags", "baseprogram",
-		"-ldflags", "-X github.com/syscollective/saltpeter/internal/buildinfo.version=0.9",
-		"-o", dir+"/older/", "./cmd/saltpeter")
-	cmd.Dir = "../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	return dir + "/older/saltpeter", nil
-}
+	tc.checkResourceLimit(func(_ int, awaitCommands func(int)) {
+		for node := 1; node <= 3; node++ {
+			tc.restartWithBinary(node, "")
+			awaitCommands(10 + 20*node)
+		}
+		awaitCommands(120) // new rules take effect a few seconds after the last upgrade
+	})
 
-func (tc *testCluster) mustBuildOlder() string {
-	tc.t.Helper()
-	path, err := buildOlderOnce()
-	if err != nil {
-		tc.t.Fatal(err)
-	}
-	return path
+	tc.waitFor("all nodes list the same runs", func(ctx context.Context) (bool, error) {
+		var first []api.Run
+		for node := 1; node <= 3; node++ {
+			runs, err := tc.nodes[node].Runs(ctx, nil, 1000)
+			switch {
+			case err != nil:
+				return false, err
+			case node == 1:
+				first = runs.Items
+			case !reflect.DeepEqual(runs.Items, first):
+				return false, fmt.Errorf("n%d lists other runs than n1", node)
+			}
+		}
+		return true, nil
+	})
 }
 
 // restartWithBinary stops node i gracefully, restarts it with the given binary, and waits until the cluster is healthy.
@@ -97,55 +98,32 @@ func (tc *testCluster) restartWithBinary(i int, binary string) {
 	tc.waitHealthy(i)
 }
 
-// assertNewCommandRejected checks that node i rejects a new command with an error that names one of oldNodes.
-func (tc *testCluster) assertNewCommandRejected(i int, oldNodes ...string) {
+// assertEqualStates has all nodes hash their states at one new entry of the log, and checks that the hashes are equal.
+func (tc *testCluster) assertEqualStates() {
 	tc.t.Helper()
-	tc.waitFor("the refusal names one of "+strings.Join(oldNodes, ", "), func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[i].CreateToken(ctx, "ci", "viewer", 0)
-		if err == nil {
-			tc.t.Fatal("a command that an older member does not support was accepted")
+	var members []api.ClusterMember
+	var previous uint64 // the entry of the last comparison before this call
+	tc.waitFor("all nodes compare their states", func(ctx context.Context) (bool, error) {
+		status, err := tc.nodes[1].Cluster(ctx)
+		if err != nil {
+			return false, err
 		}
-		namesOldNode := slices.ContainsFunc(oldNodes, func(n string) bool {
-			return strings.HasPrefix(err.Error(), "node "+n+" (0.9) doesn't know ") &&
-				strings.HasSuffix(err.Error(), " yet: upgrade it first")
-		})
-		return namesOldNode && saltpeter.CodeOf(err) == saltpeter.CodeConflict, err
-	})
-}
-
-// assertOlderBinaryRejected checks that the older binary can neither run as an existing member nor join as a new node.
-func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
-	tc.t.Helper()
-	tc.stopNode(3, syscall.SIGTERM)
-	tc.Nodes[3-1].Bin = olderBinary
-	tc.startNode(3, tc.addr(1))
-	n := tc.nodes[3]
-	select {
-	case <-n.process.Exited:
-	case <-time.After(30 * time.Second):
-		tc.t.Fatal("the older binary did not exit on a log with newer commands")
-	}
-	delete(tc.nodes, 3)
-	n.Close()
-	text, err := os.ReadFile(tc.dir + "/n3.log")
-	if err != nil || n.process.Proc.ProcessState.Success() ||
-		!strings.Contains(string(text), "it is older than what the cluster has used") {
-		tc.t.Errorf("the older binary ended with %v (log error %v), want a failure saying it is too old",
-			n.process.Proc.ProcessState, err)
-	}
-	tc.Nodes[3-1].Bin = ""
-	tc.startNode(3, tc.addr(1))
-	tc.waitHealthy(3)
-
-	tc.Nodes[4-1].Bin = olderBinary
-	tc.startNode(4, tc.addr(1))
-	tc.waitFor("the older program is not admitted", func(ctx context.Context) (bool, error) {
-		got, err := tc.nodes[4].Status(ctx)
-		if err == nil &&
-			!strings.Contains(got.Value.Forming, "its program (version 0.9) is older than what this cluster uses") {
-			err = fmt.Errorf("forming: %q", got.Value.Forming)
+		if members == nil {
+			for _, member := range status.Value.Members {
+				previous = max(previous, member.ComparedAt)
+			}
 		}
-		return err == nil, err
+		members = status.Value.Members
+		if slices.ContainsFunc(members, func(m api.ClusterMember) bool { return m.ComparedAt <= previous }) {
+			_, err := tc.nodes[1].DoctorAll(ctx, "")
+			return false, err
+		}
+		return true, nil
 	})
-	tc.stopNode(4, syscall.SIGTERM)
+
+	for _, member := range members {
+		if member.Diverged {
+			tc.t.Errorf("the state of %s differs", member.Name)
+		}
+	}
 }

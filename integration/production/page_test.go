@@ -57,7 +57,6 @@ func (r *rig) followProductionPage() {
 		case s.title == "Later":
 			return
 		case s.title == "nginx", len(s.blocks) == 0:
-		case s.title == previewSection && !r.hasStrictFlag(): // such programs also refuse a viewer's preview
 		default:
 			r.follow(productionPage, s.title)
 		}
@@ -119,14 +118,6 @@ func (r *rig) pasteOnItsHosts(block string) (out string, err error) {
 func (r *rig) paste(host, block string) (string, error) {
 	block = strings.NewReplacer("saltpeter recover", "saltpeter recover -y", "apt install ./", "apt install -y ./",
 		"restore FILE", "restore -y saltpeter.backup").Replace(block)
-	if strings.Contains(block, " --strict") && !r.hasStrictFlag() {
-		block = strings.ReplaceAll(block, " --strict", "")
-	}
-	const waitForThree = "spctl cluster wait --voters 3"
-	if strings.Contains(block, waitForThree) && !strings.Contains(r.run(host, "spctl cluster --help"), " wait ") {
-		block = strings.ReplaceAll(block, waitForThree, oldWaitForThree)
-	}
-
 	began := time.Now()
 	out, err := execute(2*maxWait, "./hosts", "on", host, testrig.AsPasted(block))
 	if time.Since(began) >= 2*maxWait {
@@ -135,8 +126,7 @@ func (r *rig) paste(host, block string) (string, error) {
 	return out, err
 }
 
-// oldWaitForThree stands for "cluster wait" in programs that lack it.
-const oldWaitForThree = "until spctl cluster status | grep '3 voters' && spctl cluster status; do sleep 1; done"
+const waitForThree = "spctl cluster wait --voters 3"
 
 // checkUnchanged returns a function that checks that some files of a host are as they are now.
 func (r *rig) checkUnchanged(host, files string) (check func()) {
@@ -147,12 +137,6 @@ func (r *rig) checkUnchanged(host, files string) (check func()) {
 			r.Errorf("files on %s have changed from\n%s\nto\n%s", host, before, after)
 		}
 	}
-}
-
-// hasStrictFlag reports whether the installed spctl knows --strict. Older programs run without the flag, so that they
-// get through the setup. The scene "push" then shows what they accept.
-func (r *rig) hasStrictFlag() bool {
-	return strings.Contains(r.run("ci", "spctl config push --help"), "--strict")
 }
 
 // deployJobs adds a file to the repository, and deploys it as CI does. It returns a function that removes the file.

@@ -5,10 +5,12 @@ package production
 import (
 	"strconv"
 	"strings"
+
+	"github.com/syscollective/saltpeter/integration/released"
 )
 
 // lastRelease is the commit that the upgrade begins at.
-const lastRelease = "3ee0a09"
+var lastRelease = released.Commits[len(released.Commits)-1]
 
 // The job prints output that can't be compressed much, and keeps a copy on the machine.
 const noisyJob = `
@@ -133,7 +135,7 @@ after-long: {after: long, targets: db-1, command: record}
 	r.follow(upgradePage, "Go back")
 	r.follow(upgradePage, "Update the wrappers")
 	r.follow(productionPage, "4. Create tokens")
-	r.run("salt-1", oldWaitForThree)
+	r.run("salt-1", waitForThree)
 	r.follow(recoveryPage, "After a restore")
 	endOutage()
 
@@ -150,10 +152,10 @@ const (
 func (r *rig) failToUpgrade(oldVersion string) {
 	r.run("salt-3", "systemctl stop saltpeter")
 	r.followInVain(upgradePage, "Upgrade")
-	r.run("salt-3", "systemctl start saltpeter; "+oldWaitForThree)
+	r.run("salt-3", "systemctl start saltpeter; "+waitForThree)
 	r.checkVersion(oldVersion)
 
-	r.runOnEach(masters, "mv new away; "+oldWaitForThree)
+	r.runOnEach(masters, "mv new away; "+waitForThree)
 	r.followInVain(upgradePage, "Upgrade")
 	r.runOnEach(masters, "mv away new; rm -f old/state.backup")
 	r.checkVersion(oldVersion)
