@@ -36,6 +36,7 @@ func newLeaderRig(t *testing.T, others ...*saltpeter.Job) *leaderRig {
 
 	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
 	r.RefusesOutput = r.isDiskFull.Load
+	r.ConfirmedRuns = func() map[uint64]bool { return nil }
 	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
 		host := health.HostReport{DiskFree: 50, DiskAll: 100}
 		if r.isDiskFull.Load() {
@@ -72,16 +73,36 @@ func (r *leaderRig) expect(d time.Duration, want ...string) {
 	}
 }
 
-func TestNewLeaderWaitsForResultsBeforeRunIsLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newLeaderRig(t)
-		r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+func TestNewLeaderHoldsBackRunOnlyWhileResultMayWait(t *testing.T) {
+	tests := []struct {
+		name                    string
+		term                    uint64 // the run begins in term 1
+		isLaunched, isConfirmed bool
+		lateAfter               time.Duration
+	}{
+		{name: "silent wrapper", term: 2, isLaunched: true, lateAfter: 40 * time.Second},
+		{name: "running command", term: 2, isLaunched: true, isConfirmed: true, lateAfter: time.Second},
+		{name: "no command yet", term: 2, lateAfter: time.Second},
+		{name: "own run", term: 1, isLaunched: true, lateAfter: checkInterval},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newLeaderRig(t)
+				r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+				if tt.isLaunched {
+					r.store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: []string{"m1"}, Launch: true})
+				}
+				r.Term = tt.term
+				r.ConfirmedRuns = func() map[uint64]bool { return map[uint64]bool{1: tt.isConfirmed} }
 
-		r.lead()
+				r.lead()
 
-		r.expect(30 * time.Second)
-		r.expect(10*time.Second, "late[dba]")
-	})
+				r.expect(tt.lateAfter - time.Millisecond)
+				r.expect(time.Millisecond, "late[dba]")
+			})
+		})
+	}
 }
 
 func TestFullDiskIsReportedInPlaceOfTheRunsThatItDelays(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
@@ -159,7 +160,7 @@ saltpeter_config:
 saltpeter_notify:
   ops: {webhook: '%[2]s'}
 broken: {schedule: never, targets: '*', command: '[ $SP_MACHINE_ID != local-1 ] || { echo disk full; exit 1; }'}
-hung: {schedule: '* * * * * *', targets: local-2, command: sleep 60, uses: [disk]}
+hung: {schedule: '* * * * * *', targets: local-2, command: sleep 3000, timeout: 0, uses: [disk]}
 tardy: {schedule: never, targets: local-3, command: sleep 2, finish_within: 1s}
 `
 
@@ -241,13 +242,12 @@ func (n *realNode) spctl(command string) (out, errs string) {
 // awaitOutput repeats a command until its output contains want, and returns that output.
 func (n *realNode) awaitOutput(t *testing.T, command, want string) string {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		out, errs := n.spctl(command)
-		if strings.Contains(out, want) {
-			return out
+	var out, errs string
+	await.NoError(t, fmt.Sprintf("spctl %s to print %q", command, want), func() error {
+		if out, errs = n.spctl(command); !strings.Contains(out, want) {
+			return errors.New(out + errs)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("spctl %s doesn't print %q:\n%s%s", command, want, out, errs)
-		}
-	}
+		return nil
+	})
+	return out
 }

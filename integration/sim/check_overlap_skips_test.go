@@ -3,6 +3,7 @@ package sim
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
@@ -37,8 +38,10 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
 		for _, skip := range judge.newSkips(view, &status) {
-			// A start that is skipped behind a run counts as missed if the leader was late. Only then has it a detail.
-			if skip.Reason == saltpeter.SkipOverlap || (skip.Reason == saltpeter.SkipMissed && skip.Detail != "") {
+			// A tick that is skipped behind a run counts as missed if the leader was late. Only then has it a detail.
+			isLateOverlap := skip.Reason == saltpeter.SkipMissed && skip.Detail != "" &&
+				!strings.Contains(skip.Detail, plannedByMarker)
+			if skip.Reason == saltpeter.SkipOverlap || isLateOverlap {
 				c.checkSkippedStart(commit, status.Job, skip)
 			}
 		}
