@@ -31,6 +31,9 @@ func main() {
 	if len(os.Args) != 4 || os.Getpid() != 1 || !slices.Contains(released.Commits, os.Args[1]) {
 		log.Fatalf("run make record-release, with one of %v", released.Commits)
 	}
+	if _, err := os.Stat(os.Args[3]); err == nil {
+		log.Fatalf("%s exists, and stands for users' data", os.Args[3])
+	}
 	check(syscall.Sethostname([]byte("recorded")))
 	check(syscall.Mount("tmpfs", dir, "tmpfs", 0, "mode=755"))
 	check(syscall.Mount("tmpfs", "/var/log", "tmpfs", 0, "mode=755"))
