@@ -4,7 +4,6 @@ package mutation
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/typecheck"
 )
 
 // repoRoot is the path of the repository's root directory.
@@ -33,6 +34,8 @@ var requiredMutations = []string{
 	"slow-run-hangs", "lost-block-silent", "notify-after-ignored",
 	"reboot-granted-twice", "failed-check-is-ok", "reboot-step-reuses-job-id",
 	"salt-lost-cache-drops-machines", "salt-broken-pillar-matches", "salt-former-role-stays",
+	"ended-run-blocks", "new-leader-hides-hangs", "waiting-result-is-late",
+	"rules9-changed", "stored-key-renamed", "old-snapshot-loses-notes",
 
 	// These disconnect a safeguard where the programs are put together.
 	"started-memory-unwired", "spec-without-slot", "offline-edit-unwired", "spool-reused-early",
@@ -46,6 +49,7 @@ var requiredMutations = []string{
 // topic at the start of its description, as in "G7: …".
 var requiredTopics = []string{
 	"G1", "G2", "G3", "G4", "G5", "G6", "G7", "G8", "G9", "G10", "G11", "roles", "secrets", "identities",
+	"releases",
 }
 
 // mutation is a parsed patch file.
@@ -187,7 +191,7 @@ func TestPatchesApply(t *testing.T) {
 			}
 		}
 	}
-	for len(pending) > 0 { // build all patches that don't conflict at once, which is nearly all of them
+	for len(pending) > 0 { // check all patches that don't conflict at once, which is nearly all of them
 		changed, conflicting := map[string][]byte{}, []*mutation(nil)
 		for _, m := range pending {
 			if combined, err := m.apply(repoRoot, changed); err != nil {
@@ -196,41 +200,24 @@ func TestPatchesApply(t *testing.T) {
 				changed = combined
 			}
 		}
-		if out, err := buildWithOverlay(t, changed); err != nil {
-			t.Errorf("repair the patches: %v\n%s", err, out)
+		if err := checkTypes(changed); err != nil {
+			t.Errorf("repair the patches: %v", err)
 		}
 		pending = conflicting
 	}
 }
 
-// buildWithOverlay compiles the packages of the changed files, using the changed contents instead of those on disk.
-func buildWithOverlay(t *testing.T, changed map[string][]byte) ([]byte, error) {
-	t.Helper()
-	absRoot, err := filepath.Abs(repoRoot)
+// checkTypes checks that the programs would compile with the changed files.
+func checkTypes(changed map[string][]byte) error {
+	root, err := filepath.Abs(repoRoot)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
-	dir := t.TempDir()
-	args := []string{"build", "-overlay", filepath.Join(dir, "overlay.json")}
-	replace := map[string]string{}
+	replaced := map[string][]byte{}
 	for file, text := range changed {
-		copied := filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
-		if err := os.WriteFile(copied, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		replace[filepath.Join(absRoot, file)] = copied
-		args = append(args, "./"+filepath.Dir(file))
+		replaced[filepath.Join(root, file)] = text
 	}
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
-	if err == nil {
-		err = os.WriteFile(args[2], overlay, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Dir = absRoot
-	return cmd.CombinedOutput()
+	return typecheck.Check("linux", replaced, root+"/cmd/...")
 }
 
 func testExists(t *testing.T, test namedTest) bool {

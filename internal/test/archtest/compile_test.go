@@ -9,7 +9,17 @@ import (
 	"testing"
 
 	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when fsm or its importers change
+	"github.com/syscollective/saltpeter/internal/test/testenv"
+	"github.com/syscollective/saltpeter/internal/test/typecheck"
 )
+
+func TestClientPackagesCompileOnMacOS(t *testing.T) {
+	testenv.RequireSystemTier(t)
+
+	if err := typecheck.Check("darwin", nil, modulePath+"/cmd/spctl", modulePath+"/api/..."); err != nil {
+		t.Error(err)
+	}
+}
 
 // A package compiles every generic type that the types and inlined functions of its imports lead to. See
 // fsm/ordered.go for how to hide a tree.
