@@ -1,6 +1,5 @@
 version: "2"
 run:
-  timeout: 20m
   build-tags: [system, crashpoints, man, upgrade, kernel]
 linters:
   default: standard

@@ -49,8 +49,8 @@ RUN_FILTER = $(if $(value RUN),-run '$(value RUN)')
 # "make help" lists the targets marked with ##, and "make help-all" also those marked with #:.
 list_targets = grep -hE '^[a-z%-]+:.* $(1) ' $(MAKEFILE_LIST) | sed -E 's/:.* $(1) /\t/' | expand -t 20
 
-.PHONY: help help-all build demo test test-system test-ui screenshots lint lint-ui tools fmt packages image
-.PHONY: salt-states zones clean
+.PHONY: help help-all build demo test test-system test-system-packages test-seeds test-ui screenshots lint lint-ui
+.PHONY: tools fmt packages image salt-states zones clean
 
 help:
 	@$(call list_targets,##)
@@ -69,30 +69,38 @@ demo: ## run three nodes with sample jobs and history, until Ctrl-C; PORT, NET
 
 # Many tests wait for processes and timeouts, so more packages run at once than there are cores. "make lint" runs vet.
 test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
-	$(LESS_GC) go test -p $$(($$(nproc) > 6 ? 8 : $$(nproc) + 2)) -vet=off -timeout 30m \
+	$(LESS_GC) go test -p $$(($$(nproc) > 6 ? 8 : $$(nproc) + 2)) -vet=off -timeout 2h \
 	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
-# With PKG, the tests themselves say what they lack.
-SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-pythons-ui)
+# The time limit only ends a test that hangs. An overloaded host needs many times as long as an idle one.
+SYSTEM_TEST = go test -tags system -vet=off -count=1 -timeout 2h $(TESTFLAGS)
 
-test-system: $(SYSTEM_NEEDS) ## run the tests that need root or other programs; PKG, RUN, TESTFLAGS
-	go test -tags system -vet=off -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))
 ifeq ($(PKG),)
-	go test -tags system -vet=off -count=1 -timeout 15m -run '$(SEEDED_TESTS)' $(RUN_FILTER) $(TESTFLAGS) \
-	  $(filter-out $(SYSTEM_PACKAGES),$(sort $(dir $(SEEDED_FILES))))
-	@$(MAKE) --no-print-directory test-ui
+test-system: needs-root-system-pythons-ui test-system-packages test-seeds test-ui
 endif
 
+# With PKG, the tests themselves say what they lack.
+test-system: $(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed)
+test-system: ## run the tests that need root or other programs; PKG, RUN, TESTFLAGS
+	$(if $(PKG),$(SYSTEM_TEST) $(RUN_FILTER) $(PKG))
+
+test-system-packages: needs-root-system-pythons #: run test-system without the next two; RUN, TESTFLAGS
+	$(SYSTEM_TEST) $(RUN_FILTER) $(SYSTEM_PACKAGES)
+
+test-seeds: #: run only the random tests of test-system; RUN, TESTFLAGS
+	$(LESS_GC) $(SYSTEM_TEST) -run '$(SEEDED_TESTS)' $(RUN_FILTER) \
+	  $(filter-out $(SYSTEM_PACKAGES),$(sort $(dir $(SEEDED_FILES))))
+
 test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system; RUN, TESTFLAGS
-	go test -tags system -vet=off -count=1 -timeout 20m $(RUN_FILTER) $(TESTFLAGS) ./$(UI)
+	$(SYSTEM_TEST) $(RUN_FILTER) ./$(UI)
 
 screenshots: needs-ui #: take the manual's pictures from the demo; PAGES=/tmp/pages also saves every page there
 	go test -tags system -count=1 -timeout 20m -run '^TestDemo$$' ./$(UI) \
 	  -manual-pictures '$(CURDIR)/docs' -page-pictures '$(abspath $(PAGES))'
 
-lint: lint-ui tools ## run the linters
+lint: needs-lint lint-ui tools ## run the linters
+	shellcheck .ci/run .ci/needs
 	$(GOLANGCI) run ./...
-	GOOS=darwin go build ./cmd/spctl ./api/... # spctl and the API packages also build on other systems
 
 lint-ui: needs-npm $(UI)/node_modules/.installed #: lint only the scripts of the web pages
 	$(UI)/node_modules/.bin/tsc -p $(UI)

@@ -13,7 +13,7 @@ BUILD_OLD = go=$$(integration/find-go $$old); "$$go" build -C $$old
 
 # The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
 race: needs-race #: run make test with the race detector, on PKG (./...); RUN, TESTFLAGS
-	CGO_ENABLED=1 go test -race -vet=off -exec 'env CGO_ENABLED=0' -timeout 30m \
+	CGO_ENABLED=1 go test -race -vet=off -exec 'env CGO_ENABLED=0' -timeout 2h \
 	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
