@@ -50,7 +50,7 @@ RUN_FILTER = $(if $(value RUN),-run '$(value RUN)')
 list_targets = grep -hE '^[a-z%-]+:.* $(1) ' $(MAKEFILE_LIST) | sed -E 's/:.* $(1) /\t/' | expand -t 20
 
 .PHONY: help help-all build demo test test-system test-system-packages test-seeds test-ui screenshots lint lint-ui
-.PHONY: tools fmt packages image salt-states zones clean
+.PHONY: compile-tests tools fmt packages image salt-states zones clean
 
 help:
 	@$(call list_targets,##)
@@ -71,6 +71,9 @@ demo: ## run three nodes with sample jobs and history, until Ctrl-C; PORT, NET
 test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
 	$(LESS_GC) go test -p $$(($$(nproc) > 6 ? 8 : $$(nproc) + 2)) -vet=off -timeout 2h \
 	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
+
+compile-tests: #: compile the tests of PKG without linking or running them; TESTFLAGS
+	go list -export -test $(TESTFLAGS) $(or $(PKG),./...) > /dev/null
 
 # The time limit only ends a test that hangs. An overloaded host needs many times as long as an idle one.
 SYSTEM_TEST = go test -tags system -vet=off -count=1 -timeout 2h $(TESTFLAGS)
@@ -151,7 +154,7 @@ include integration/targets.mk
 # capitalized words in its help text.
 GIVEN = $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
 options_of = $(shell grep -hE '^($(1)|$(patsubst bench-%,bench-.,$(1))):' $(MAKEFILE_LIST) | grep -owE '[A-Z_]+')
-KNOWN = GO% INSTALL_MISSING SALT_VERSION $(foreach goal,$(MAKECMDGOALS),$(call options_of,$(goal)))
+KNOWN = GO% CGO_ENABLED INSTALL_MISSING SALT_VERSION $(foreach goal,$(MAKECMDGOALS),$(call options_of,$(goal)))
 ifeq ($(MAKELEVEL),0)
 $(foreach name,$(if $(strip $(GIVEN)),$(filter-out $(KNOWN),$(GIVEN))),\
   $(warning $(name) is not an option of "make $(MAKECMDGOALS)"; see "make help-all"))

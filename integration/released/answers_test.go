@@ -14,7 +14,10 @@ import (
 var growingPaths = []string{"events?since=0&follow=false", "config/history", "maintenance"}
 
 // changingFields may differ from what the release answered, although nothing is lost.
-var changingFields = map[string]bool{"index": true}
+var changingFields = map[string]bool{
+	"index": true, // the position in the log
+	"words": true, // a schedule's description, which is not stored
+}
 
 // assertAnswers checks that every node still gives the recorded answers that isExpected selects. It may add fields.
 func (c *testCluster) assertAnswers(answers []Answer, isExpected func(Answer) bool) {

@@ -145,7 +145,7 @@ func (c *testCluster) awaitHealthy() {
 // assertEqualStates checks that all nodes have the same state, once they have applied the same entries.
 func (c *testCluster) assertEqualStates() {
 	c.t.Helper()
-	time.Sleep(10 * time.Second) // the leader's periodic work changes the old state too
+	time.Sleep(6 * time.Second) // the leader's periodic work changes the old state too
 	await.True(c.t, "all nodes to apply the same entries", func() bool {
 		synctest.Wait()
 		index := c.states[0].AppliedIndex()
