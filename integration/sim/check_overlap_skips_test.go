@@ -117,6 +117,10 @@ func (c *commitLog) checkSkippedMachine(commit *committedEntry, view *fsm.View, 
 		if isComparable && c.isBusy(commit, job, other) {
 			return
 		}
+		// fsm/DESIGN.md: "A retry leaves out the machines on which a newer start has run."
+		if isComparable && other.latest.GrantedMillis != 0 && isRetryOfStartBefore(view, run, other.ref.Run) {
+			return
+		}
 	}
 	// A run that names this machine may be about to start there.
 	for _, other := range c.overlaps.unresolvedRuns {
@@ -126,6 +130,14 @@ func (c *commitLog) checkSkippedMachine(commit *committedEntry, view *fsm.View, 
 	}
 	c.w.history.failf("overlap", "at %d %s leaves out %s, where nothing runs or lacks its result",
 		commit.index, skipped.run, skipped.machine)
+}
+
+func isRetryOfStartBefore(view *fsm.View, run *saltpeter.Run, newerRun uint64) bool {
+	if run.Cause != saltpeter.CauseRetry {
+		return false
+	}
+	first, ok := view.RunByID(run.Attempt.First)
+	return ok && first.Num < newerRun
 }
 
 // isBusy reports whether a target can justify a skip in the given entry: its command is really running, or is yet to
