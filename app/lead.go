@@ -150,7 +150,7 @@ func (a *App) newAlertWatcher(term uint64) *alerts.Watcher {
 	return &alerts.Watcher{
 		State:         a.state,
 		Term:          term,
-		ConfirmedRuns: a.scheduler.ConfirmedRuns,
+		IsRunning:     a.scheduler.IsConfirmedRunning,
 		Cluster:       a.members.Inspect,
 		Salt:          a.salt.Problem,
 		Wall:          a.wallClock,

@@ -115,13 +115,10 @@ func (s *Scheduler) ConfirmRunning(refs []saltpeter.TargetRef) {
 	}
 }
 
-// ConfirmedRuns returns the numbers of the runs with a command that was confirmed as running in this term, and that
-// has no result yet.
-func (s *Scheduler) ConfirmedRuns() map[uint64]bool {
-	if l := s.current.Load(); l != nil {
-		return l.silence.confirmedRuns(l.state.View())
-	}
-	return nil
+// IsConfirmedRunning reports whether this leader has been told that the target's command is running.
+func (s *Scheduler) IsConfirmedRunning(ref saltpeter.TargetRef) bool {
+	l := s.current.Load()
+	return l != nil && l.silence.isConfirmedRunning(ref)
 }
 
 // WrapperConnected records that a wrapper has connected. The connection normally counts as a sign of life for the

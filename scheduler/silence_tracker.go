@@ -62,17 +62,11 @@ func (t *silenceTracker) confirmRunning(refs []saltpeter.TargetRef) {
 	}
 }
 
-func (t *silenceTracker) confirmedRuns(view View) map[uint64]bool {
+func (t *silenceTracker) isConfirmedRunning(ref saltpeter.TargetRef) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	runs := make(map[uint64]bool)
-	for ref, target := range t.targets {
-		if target.isConfirmedRunning && !runs[ref.Run] {
-			stored, _ := view.Target(ref) // a target is watched for a while after its result
-			runs[ref.Run] = stored.Won
-		}
-	}
-	return runs
+	target := t.targets[ref]
+	return target != nil && target.isConfirmedRunning
 }
 
 // lastContactOf returns the time of the last sign of a wrapper for the target, or never if it isn't watched.

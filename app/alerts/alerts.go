@@ -40,8 +40,8 @@ const (
 type Watcher struct {
 	State *fsm.Store
 	Term  uint64 // the Raft term in which this node leads
-	// ConfirmedRuns returns the runs of which this leader has been told that a command is still running.
-	ConfirmedRuns func() map[uint64]bool
+	// IsRunning reports whether this leader has been told that a target's command is still running.
+	IsRunning func(saltpeter.TargetRef) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
 	// Salt returns the reason why no machine can be reached, or "" if some can.
@@ -60,6 +60,8 @@ type Watcher struct {
 
 	// leadingSince is when Lead began, and diskFullAt when a check last found the disk too full for output.
 	leadingSince, diskFullAt time.Time
+	// takeoverMillis is leadingSince on the wall clock, which the times in the replicated state come from.
+	takeoverMillis int64
 	// stalledChannels lists the channels of the jobs whose runs are overdue while results wait.
 	stalledChannels []string
 	// pendingSince holds the alerts that are waiting to be raised or cleared, and the time at which each began to wait.
@@ -77,6 +79,7 @@ type alertKey struct {
 func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error {
 	w.pendingSince = nil
 	w.leadingSince = time.Now()
+	w.takeoverMillis = w.Wall().UnixMilli()
 	w.checkInheritedRuns(ctx, proposer)
 	for ; ctx.Err() == nil; sleep.For(ctx, checkInterval) {
 		view := w.State.View()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,6 @@ func newLeaderRig(t *testing.T, others ...*saltpeter.Job) *leaderRig {
 
 	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
 	r.RefusesOutput = r.isDiskFull.Load
-	r.ConfirmedRuns = func() map[uint64]bool { return nil }
 	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
 		host := health.HostReport{DiskFree: 50, DiskAll: 100}
 		if r.isDiskFull.Load() {
@@ -73,34 +73,72 @@ func (r *leaderRig) expect(d time.Duration, want ...string) {
 	}
 }
 
+// grant lets the command of run 1 start on one of its machines.
+func (r *leaderRig) grant(target int) {
+	t, _ := r.store.View().Target(saltpeter.TargetRef{Run: 1, Target: uint32(target)})
+	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine}
+	request := saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Sight: wrapper}
+	r.store.MustApply(&fsm.StartTarget{Ask: request})
+}
+
+// blockStarts lets three starts of the job become due.
+func (r *leaderRig) blockStarts(job string) {
+	status, _ := r.store.View().Job(job)
+	for range minBlockedStarts {
+		time.Sleep(time.Second)
+		claim := saltpeter.Claim{Job: job, Digest: status.Digest, Tick: time.Now().Unix(), Cause: saltpeter.CauseTick}
+		r.store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+	}
+}
+
 func TestNewLeaderHoldsBackRunOnlyWhileResultMayWait(t *testing.T) {
+	const atOnce, afterWait = time.Second, 40 * time.Second
 	tests := []struct {
-		name                    string
-		term                    uint64 // the run begins in term 1
-		isLaunched, isConfirmed bool
-		lateAfter               time.Duration
+		name string
+		term uint64 // the run begins in term 1
+		// commands has a letter for each machine: r is confirmed as running, s is silent, and n is granted only after
+		// the takeover.
+		commands              string
+		lateAfter, hangsAfter time.Duration
 	}{
-		{name: "silent wrapper", term: 2, isLaunched: true, lateAfter: 40 * time.Second},
-		{name: "running command", term: 2, isLaunched: true, isConfirmed: true, lateAfter: time.Second},
-		{name: "no command yet", term: 2, lateAfter: time.Second},
-		{name: "own run", term: 1, isLaunched: true, lateAfter: checkInterval},
+		{"silent wrapper", 2, "s", afterWait, afterWait},
+		{"running command", 2, "r", atOnce, atOnce},
+		{"running command and silent wrapper", 2, "rs", atOnce, afterWait},
+		{"running command and new command", 2, "rn", atOnce, atOnce},
+		{"only a new command", 2, "n", atOnce, afterWait},
+		{"nothing launched", 2, "", atOnce, atOnce},
+		{"own run", 1, "s", checkInterval, checkInterval},
 	}
 	for _, tt := range tests {
+		check := func(t *testing.T, job string, after time.Duration, want string) {
+			frequent := apptest.NewJob("sync")
+			frequent.Notify = []string{"dba"}
+			r := newLeaderRig(t, frequent)
+			r.Term = tt.term
+			r.IsRunning = func(ref saltpeter.TargetRef) bool { return tt.commands[ref.Target] != 's' }
+			r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+			if machines := []string{"m1", "m2"}[:len(tt.commands)]; len(machines) > 0 {
+				r.store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: machines, Launch: true})
+			}
+			for i := range strings.TrimSuffix(tt.commands, "n") {
+				r.grant(i)
+			}
+			if job == frequent.Name {
+				r.blockStarts(job)
+			}
+
+			r.lead()
+			time.Sleep(time.Millisecond)
+			if i := strings.Index(tt.commands, "n"); i >= 0 {
+				r.grant(i)
+			}
+
+			r.expect(after - 2*time.Millisecond)
+			r.expect(time.Millisecond, want)
+		}
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newLeaderRig(t)
-				r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-				if tt.isLaunched {
-					r.store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: []string{"m1"}, Launch: true})
-				}
-				r.Term = tt.term
-				r.ConfirmedRuns = func() map[uint64]bool { return map[uint64]bool{1: tt.isConfirmed} }
-
-				r.lead()
-
-				r.expect(tt.lateAfter - time.Millisecond)
-				r.expect(time.Millisecond, "late[dba]")
-			})
+			synctest.Test(t, func(t *testing.T) { check(t, "j", tt.lateAfter, "late[dba]") })
+			synctest.Test(t, func(t *testing.T) { check(t, "sync", tt.hangsAfter, "missed[dba]") })
 		})
 	}
 }

@@ -32,8 +32,6 @@ func (w *Watcher) checkInheritedRuns(ctx context.Context, proposer commit.TermPr
 			continue
 		}
 
-		// Failures wait too, so that their message includes the results that are about to arrive.
-		command.Failing = slices.DeleteFunc(command.Failing, w.mayAwaitResult(view))
 		isOwnRun := func(num uint64) bool {
 			run, _ := view.Run(num)
 			return run.Term == w.Term
@@ -41,6 +39,10 @@ func (w *Watcher) checkInheritedRuns(ctx context.Context, proposer commit.TermPr
 		for _, runs := range []*[]uint64{&command.Runs, &command.Hanging, &command.Failing} {
 			*runs = slices.DeleteFunc(*runs, isOwnRun)
 		}
+		// A message about failures should include the results that are about to arrive.
+		command.Failing = slices.DeleteFunc(command.Failing, func(num uint64) bool {
+			return w.countInheritedCommands(view, num).unknown > 0
+		})
 		if nilIfEmpty(command) != nil {
 			_, _ = proposer.Propose(ctx, cluster.Low, command)
 		}
@@ -65,25 +67,53 @@ func (w *Watcher) findOverdueRuns(view *fsm.View) *fsm.MarkLate {
 			w.stalledChannels = append(w.stalledChannels, status.Job.Notify...)
 		}
 	}
-	mayAwaitResult := w.mayAwaitResult(view)
-	command.Runs = slices.DeleteFunc(command.Runs, mayAwaitResult)
-	command.Hanging = slices.DeleteFunc(command.Hanging, mayAwaitResult)
+	switch {
+	case time.Since(w.diskFullAt) <= resultsWait:
+		command.Runs = nil
+		command.Hanging = nil
+	case time.Since(w.leadingSince) <= resultsWait:
+		command.Runs = slices.DeleteFunc(command.Runs, func(num uint64) bool { return w.mayHaveEnded(view, num) })
+		command.Hanging = slices.DeleteFunc(command.Hanging, func(num uint64) bool { return w.mayNotHang(view, num) })
+	}
 	return nilIfEmpty(command)
 }
 
-// mayAwaitResult returns a function that reports whether a run may seem unfinished only because its results are
-// waiting for the cluster.
-func (w *Watcher) mayAwaitResult(view *fsm.View) func(num uint64) bool {
-	if time.Since(w.diskFullAt) <= resultsWait {
-		return func(uint64) bool { return true }
+// mayHaveEnded reports whether a run may be unfinished only because its results are waiting.
+func (w *Watcher) mayHaveEnded(view *fsm.View, num uint64) bool {
+	commands := w.countInheritedCommands(view, num)
+	return commands.unknown > 0 && commands.running == 0
+}
+
+// mayNotHang reports whether a former leader's run may seem to hang only because the cluster had no leader. A hang
+// names every machine that lacks a result, so none of those may be in doubt. If only newer commands are in progress,
+// it was the cluster that took the time.
+func (w *Watcher) mayNotHang(view *fsm.View, num uint64) bool {
+	run, _ := view.Run(num)
+	commands := w.countInheritedCommands(view, num)
+	hasLaunched := run.Counts.Unfinished() > int(run.Counts[saltpeter.Waiting])
+	return run.Term != w.Term && (commands.unknown > 0 || (hasLaunched && commands.running == 0))
+}
+
+// inheritedCommands counts the commands of a run that a former leader has granted, and that have no result.
+type inheritedCommands struct {
+	running int // their machines have told this leader that they still run
+	unknown int // they may have ended
+}
+
+func (w *Watcher) countInheritedCommands(view *fsm.View, num uint64) (commands inheritedCommands) {
+	if run, _ := view.Run(num); run.Term == w.Term {
+		return commands
 	}
-	if time.Since(w.leadingSince) > resultsWait {
-		return func(uint64) bool { return false }
-	}
-	isConfirmed := w.ConfirmedRuns()
-	return func(num uint64) bool {
-		run, _ := view.Run(num)
-		launched := run.Counts.Unfinished() - int(run.Counts[saltpeter.Waiting]) + run.Backs
-		return run.Term != w.Term && launched > 0 && !isConfirmed[num]
-	}
+	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+		isInProgress := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.Back
+		switch {
+		case !isInProgress || t.GrantedMillis > w.takeoverMillis:
+		case w.IsRunning(t.Ref):
+			commands.running++
+		default:
+			commands.unknown++
+		}
+		return true
+	})
+	return commands
 }
