@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// growingPaths have lists to which an upgrade or a restore may add. All other lists must keep their lengths.
-var growingPaths = []string{"events?since=0&follow=false", "config/history", "maintenance"}
+const eventsPath = "events?since=0&follow=false"
 
 // changingFields may differ from what the release answered, although nothing is lost.
 var changingFields = map[string]bool{
@@ -19,15 +18,14 @@ var changingFields = map[string]bool{
 	"words": true, // a schedule's description, which is not stored
 }
 
-// assertAnswers checks that every node still gives the recorded answers that isExpected selects. It may add fields.
-func (c *testCluster) assertAnswers(answers []Answer, isExpected func(Answer) bool) {
+// assertAnswers checks that every node still gives the recorded answers. It may add fields, but items only to the lists
+// at growingPaths.
+func (c *testCluster) assertAnswers(answers []Answer, growingPaths ...string) {
 	c.t.Helper()
-	compared := 0
+	if len(answers) < 100 {
+		c.t.Errorf("there are %d answers to compare, want at least 100", len(answers))
+	}
 	for _, answer := range answers {
-		if !isExpected(answer) {
-			continue
-		}
-		compared++
 		// A stale read is answered from the node's own state, and adds no entry to the log.
 		path := answer.Path + "?consistency=stale"
 		if strings.Contains(answer.Path, "?") {
@@ -42,9 +40,6 @@ func (c *testCluster) assertAnswers(answers []Answer, isExpected func(Answer) bo
 			}
 		}
 	}
-	if compared < 100 {
-		c.t.Errorf("compared %d answers, want at least 100", compared)
-	}
 }
 
 // decode turns an answer into maps, lists and plain values. A command's output stays one string.
@@ -52,7 +47,7 @@ func (c *testCluster) decode(path string, body []byte) (value any) {
 	if strings.HasSuffix(path, "format=raw") {
 		return string(body)
 	}
-	if strings.HasPrefix(path, "events") {
+	if path == eventsPath {
 		var events [][]byte
 		for line := range bytes.Lines(body) {
 			if event, ok := bytes.CutPrefix(line, []byte("data: ")); ok {

@@ -117,12 +117,13 @@ func (c *testCluster) tryRequest(number int, method, path string, body []byte) (
 	return answer, err
 }
 
-func (c *testCluster) request(number int, method, path string, body []byte) []byte {
+// request repeats a request until it succeeds. A node refuses it until the files are active, also after a restore.
+func (c *testCluster) request(number int, method, path string, body []byte) (answer []byte) {
 	c.t.Helper()
-	answer, err := c.tryRequest(number, method, path, body)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	await.NoError(c.t, "an answer", func() (err error) {
+		answer, err = c.tryRequest(number, method, path, body)
+		return err
+	})
 	return answer
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,8 @@ func TestDataDirectoriesOpenWhole(t *testing.T) {
 		c.awaitHealthy()
 
 		c.assertEqualStates()
-		c.assertAnswers(record.Answers, func(Answer) bool { return true })
+		// No revision may be added, so the jobs and settings are the stored ones, and don't come from the files.
+		c.assertAnswers(record.Answers, eventsPath)
 	})
 }
 
@@ -47,7 +49,8 @@ func TestBackupsRestoreWhole(t *testing.T) {
 		c.request(2, http.MethodDelete, "maintenance", nil)
 
 		c.assertEqualStates()
-		c.assertAnswers(record.Answers, func(a Answer) bool { return a.IsInBackup })
+		restored := slices.DeleteFunc(record.Answers, func(a Answer) bool { return !a.IsInBackup })
+		c.assertAnswers(restored, "config/history")
 	})
 }
 

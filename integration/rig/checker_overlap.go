@@ -75,7 +75,10 @@ func (c *checker) wasBusy(run, machine string, position int) bool {
 	isOnMachine := func(name string) bool { return machine == anyMachine || name == machine }
 	for _, target := range c.Targets[run] {
 		for _, execution := range c.executions[TargetKey{run, target.Machine}] {
-			if start, end := execution.Times(); isOnMachine(target.Machine) && start.Before(at) && end.After(at) {
+			start, end := execution.Times()
+			// A command that is killed logs no end. Only if it is also lost does no result show when that was.
+			mayRun := end.After(at) || (end.IsZero() && target.Presumed)
+			if isOnMachine(target.Machine) && start.Before(at) && mayRun {
 				return true
 			}
 		}

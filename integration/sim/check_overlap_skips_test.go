@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
@@ -42,7 +43,7 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 			isLateOverlap := skip.Reason == saltpeter.SkipMissed && skip.Detail != "" &&
 				!strings.Contains(skip.Detail, plannedByMarker)
 			if skip.Reason == saltpeter.SkipOverlap || isLateOverlap {
-				c.checkSkippedStart(commit, status.Job, skip)
+				c.checkSkippedStart(commit, view, status.Job, skip)
 			}
 		}
 		return true
@@ -82,13 +83,13 @@ func (j *overlapJudge) newSkips(view *fsm.View, status *saltpeter.JobStatus) (sk
 	return skips
 }
 
-func (c *commitLog) checkSkippedStart(commit *committedEntry, job *saltpeter.Job, skip saltpeter.Skip) {
+func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, job *saltpeter.Job, skip saltpeter.Skip) {
 	c.w.history.countEvent(eventOverlapSkipped)
 	isOfJob := func(r *saltpeter.Run) bool { return r.Job == job.Name }
 	hasUnresolvedRun := slices.ContainsFunc(slices.Collect(maps.Values(c.overlaps.unresolvedRuns)), isOfJob)
 	isBusy, isLost := false, false
 	for _, target := range c.targets {
-		if target.job == job.Name && c.isBusy(commit, job, target) {
+		if target.job == job.Name && c.isBusy(commit, view, job, target) {
 			isBusy = true
 			isLost = isLost || target.latest.Presumed || target.latest.Replaced
 		}
@@ -114,7 +115,7 @@ func (c *commitLog) checkSkippedMachine(commit *committedEntry, view *fsm.View, 
 	job, _ := view.Definition(run.Digest)
 	for _, other := range c.targets {
 		isComparable := other.job == skipped.job && other.machine == skipped.machine && other != skipped
-		if isComparable && c.isBusy(commit, job, other) {
+		if isComparable && c.isBusy(commit, view, job, other) {
 			return
 		}
 		// fsm/DESIGN.md: "A retry leaves out the machines on which a newer start has run."
@@ -142,7 +143,7 @@ func isRetryOfStartBefore(view *fsm.View, run *saltpeter.Run, newerRun uint64) b
 
 // isBusy reports whether a target can justify a skip in the given entry: its command is really running, or is yet to
 // start, or its result hasn't arrived.
-func (c *commitLog) isBusy(commit *committedEntry, job *saltpeter.Job, target *targetHistory) bool {
+func (c *commitLog) isBusy(commit *committedEntry, view *fsm.View, job *saltpeter.Job, target *targetHistory) bool {
 	before, after := target.statesAround(commit.index)
 	// With "reboot", the machine's turn lasts longer than its command.
 	if c.overlaps.hasResult[target.ref] && job.Reboot == nil {
@@ -157,7 +158,21 @@ func (c *commitLog) isBusy(commit *committedEntry, job *saltpeter.Job, target *t
 
 	// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is lost"
 	// docs/jobs.md: "A machine that is down doesn't block the job, unless the job has number_of_targets or no wrapper."
-	return job.NumberOfTargets > 0 || !job.UseWrapper || c.w.executions.isRunning(target.run, target.machine)
+	lacksLock := job.NumberOfTargets > 0 || !job.UseWrapper
+	return (lacksLock && !commit.isLostTargetReleased(view, target)) ||
+		c.w.executions.isRunning(target.run, target.machine)
+}
+
+// isLostTargetReleased reports whether a lost target had stopped blocking its job before this entry.
+// docs/states.md: "The job starts again once the machine reports or reboots, the timeout passes, or you kill the run."
+func (e *committedEntry) isLostTargetReleased(view *fsm.View, target *targetHistory) bool {
+	run, _ := view.Run(target.ref.Run)
+	job, _ := view.Definition(run.Digest)
+	// A command may start up to lost_after later than its grant.
+	latestEnd := time.UnixMilli(target.latest.GrantedMillis).Add(run.LostAfter() + job.Timeout + job.KillGrace)
+	isEarlier := func(envelope fsm.Envelope) bool { return envelope.Millis < latestEnd.UnixMilli() }
+	hasTimedOut := job.Timeout > 0 && !slices.ContainsFunc(e.envelopes, isEarlier)
+	return hasTimedOut || (target.latest.Killing && !matchKill(run.Num)(e))
 }
 
 func (execLog *executionLog) isRunning(run, machine string) bool {

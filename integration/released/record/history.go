@@ -106,7 +106,7 @@ func (c *cluster) awaitIdle() {
 	c.await("runs?state=unfinished", func(runs list[runInfo]) bool { return len(runs.Items) == 0 })
 }
 
-// makeHistory uses each feature that stores something. It is called twice, with the rounds 1 and 2.
+// makeHistory starts the jobs, and changes what operators change. It is called twice, with the rounds 1 and 2.
 func (c *cluster) makeHistory(round int) {
 	c.writeConfig(true)
 	c.spctl("config", "reload")
