@@ -72,7 +72,7 @@ type heartbeatForwarder struct {
 	added  chan struct{} // signals a new heartbeat, so that an idle node needs no timer
 
 	mu sync.Mutex
-	// isRunning has the targets that have sent a heartbeat since the last flush, and whether their commands were running.
+	// isRunning has the targets that have sent a heartbeat since the last flush, and whether their commands ran.
 	isRunning map[saltpeter.TargetRef]bool
 }
 

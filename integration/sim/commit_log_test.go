@@ -348,6 +348,7 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 	}
 	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
 		hist := c.targets[t.Ref]
+		change := stateChange{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back}
 		if hist == nil {
 			hist = &targetHistory{
 				ref:     t.Ref,
@@ -358,12 +359,12 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 			}
 			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
 			c.targets[t.Ref] = hist
-			hist.changes = []stateChange{{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back}}
+			hist.changes = []stateChange{change}
 		} else if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed || t.Back != hist.latest.Back {
 			if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed {
 				c.checkTransition(commit, hist, &t)
 			}
-			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back})
+			hist.changes = append(hist.changes, change)
 			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q",
 				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}
