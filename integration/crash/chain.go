@@ -210,7 +210,7 @@ func (ch *chain) drainAndCheck(ctx context.Context, results []Result) ([]rig.Vio
 		// If a removed node's entry has reappeared, the leader notices it within this time.
 		time.Sleep(housekeepingDelay)
 	}
-	finalWindow, err := ch.operator.Drain(ctx, 90*time.Second)
+	finalWindow, err := ch.operator.Drain(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (ch *chain) rotateKeys(ctx context.Context, setting string, hitNodes func()
 			return err
 		}
 	}
-	if err := leader[0].Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader[0].Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if len(ch.cluster.Nodes) == 1 {
@@ -79,7 +79,7 @@ func swapKeys(c *rig.Cluster) error {
 
 // restartThenArm kills and restarts a node, and arms it once it knows a leader.
 func (ch *chain) restartThenArm(ctx context.Context, n *rig.Node, setting string) error {
-	if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := n.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if err := n.Start(); err != nil {
@@ -167,7 +167,7 @@ func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, da
 	release := ch.operator.Pause()
 	epoch, err := ch.operator.LoseMajority(func() (err error) {
 		for _, n := range append(otherNodes(ch.cluster, leader), leader) {
-			err = errors.Join(err, n.Stop(syscall.SIGKILL, 10*time.Second))
+			err = errors.Join(err, n.Stop(syscall.SIGKILL))
 		}
 		return err
 	})

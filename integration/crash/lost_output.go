@@ -42,7 +42,7 @@ func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) e
 	}
 	from := time.Now()
 	for _, n := range ch.cluster.Nodes {
-		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL); err != nil {
 			return err
 		}
 	}

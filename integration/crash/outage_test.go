@@ -80,7 +80,7 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	}
 	from := time.Now()
 	for _, n := range cluster.Nodes {
-		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 	}

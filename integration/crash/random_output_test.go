@@ -55,7 +55,7 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := cluster.Nodes[0].Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := cluster.Nodes[0].Stop(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		if err := cluster.Nodes[0].Start(); err != nil {

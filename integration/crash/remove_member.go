@@ -37,7 +37,7 @@ func (ch *chain) removeFollower(ctx context.Context, p crashPoint, setting strin
 			return err
 		}
 	}
-	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := victim.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	ch.removedNode = victim

@@ -296,7 +296,7 @@ func (ch *chain) restartLeaderArmed(ctx context.Context, setting string, hitNode
 	if len(hitNodes()) > 0 {
 		return nil
 	}
-	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := victim.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if err := victim.Start("SP_CRASHPOINT=" + setting); err != nil {
@@ -311,7 +311,7 @@ func (ch *chain) restartOtherNode(armed *rig.Node) error {
 	from := time.Now()
 	others := slices.DeleteFunc(slices.Clone(ch.cluster.Nodes), func(n *rig.Node) bool { return n == armed })
 	victim := others[ch.rand.IntN(len(others))]
-	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := victim.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if err := victim.Start(); err != nil {

@@ -234,7 +234,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	case <-node.Exited:
 	case <-time.After(30 * time.Second):
 		t.Error("the node is still running after 30 s of failing syncs")
-		_ = node.Stop(syscall.SIGKILL, 10*time.Second)
+		_ = node.Stop(syscall.SIGKILL)
 	}
 	// strace also traces the wrappers that the node started. They outlive the node, so strace does not exit by itself.
 	_ = strace.Process.Signal(syscall.SIGTERM)

@@ -131,7 +131,7 @@ func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
 	isSingleNode := len(ch.cluster.Nodes) == 1
 	from := time.Now()
 	if isSingleNode {
-		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	// Each command outlasts the next tick, so one is always running when the leader dies.
 	leader, err := cluster.Leader(ctx)
 	must(t, err)
-	must(t, leader.Stop(syscall.SIGKILL, 10*time.Second))
+	must(t, leader.Stop(syscall.SIGKILL))
 	lastTick := waitForStarts(t, cluster, time.Now(), 3)
 	must(t, leader.Start())
 	must(t, cluster.WaitHealthy(ctx))

@@ -143,8 +143,8 @@ func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
 	n := tc.nodes[i]
 	delete(tc.nodes, i)
 	n.Close()
-	if err := n.process.Stop(sig, waitTimeout); err != nil {
-		tc.t.Error(err, n.process.Stop(syscall.SIGKILL, 10*time.Second))
+	if err := n.process.Stop(sig); err != nil {
+		tc.t.Error(err, n.process.Stop(syscall.SIGKILL))
 	}
 	if code := n.process.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
 		tc.t.Errorf("n%d exited with %d after SIGTERM, want 0", i, code)

@@ -87,7 +87,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		}
 		leader, err := cluster.Leader(t.Context())
 		if err == nil {
-			err = leader.Stop(syscall.SIGKILL, 10*time.Second)
+			err = leader.Stop(syscall.SIGKILL)
 		}
 		respond <- false
 		if err == nil {

@@ -128,7 +128,7 @@ func (c *testCluster) stopNodes(sig syscall.Signal, nodes ...*rig.Node) {
 	c.t.Helper()
 	var group errgroup.Group
 	for _, n := range nodes {
-		group.Go(func() error { return n.Stop(sig, time.Minute) })
+		group.Go(func() error { return n.Stop(sig) })
 	}
 	if err := group.Wait(); err != nil {
 		c.t.Fatal(err)

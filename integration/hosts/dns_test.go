@@ -185,7 +185,7 @@ func (c *dnsCluster) moveAllNodes() {
 // nodes and checks their logs.
 func (c *dnsCluster) stopAndVerify(operator *rig.Operator) {
 	c.t.Helper()
-	end, err := operator.Drain(c.t.Context(), time.Minute)
+	end, err := operator.Drain(c.t.Context())
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // page is one page of a list response.
@@ -74,6 +76,7 @@ type nodeStatus struct {
 	} `json:"node"`
 	Cluster struct {
 		Leader string `json:"leader"`
+		Term   uint64 `json:"term"`
 	} `json:"cluster"`
 }
 
@@ -138,11 +141,16 @@ func (n *Node) request(ctx context.Context, method, path string, body any, heade
 	return respBody, nil
 }
 
-// requestAnyNode tries each live node once, with a short timeout, until a node accepts or rejects the request.
-// Successive calls start with different nodes.
+// requestAnyNode tries each live node once, until a node accepts or rejects the request. Successive calls start with
+// different nodes.
 func (c *Cluster) requestAnyNode(
 	ctx context.Context, method, path string, body any, header http.Header,
 ) ([]byte, error) {
+	timeout := 6 * time.Second // for a node that is paused
+	if method != http.MethodGet && header.Get("Idempotency-Key") == "" {
+		// A slow node could still apply an abandoned change, and so undo a later one.
+		timeout = await.Limit
+	}
 	var errs []error
 	first := int(c.nextNode.Add(1))
 	for i := range c.Nodes {
@@ -150,7 +158,7 @@ func (c *Cluster) requestAnyNode(
 		if !n.Alive() {
 			continue
 		}
-		callCtx, cancel := context.WithTimeout(ctx, 6*time.Second)
+		callCtx, cancel := context.WithTimeout(ctx, timeout)
 		respBody, err := n.request(callCtx, method, path, body, header)
 		cancel()
 		if err == nil || isRejection(err) {
@@ -163,11 +171,11 @@ func (c *Cluster) requestAnyNode(
 
 var errNoResponse = errors.New("no node answered")
 
-// requestWithRetry repeats a request until it succeeds or is rejected, for up to 40 seconds.
+// requestWithRetry repeats a request until it succeeds or is rejected, for up to await.Limit.
 func (c *Cluster) requestWithRetry(
 	ctx context.Context, method, path string, body any, header http.Header,
 ) (respBody []byte, err error) {
-	for deadline := time.Now().Add(40 * time.Second); ; {
+	for deadline := time.Now().Add(await.Limit); ; {
 		respBody, err = c.requestAnyNode(ctx, method, path, body, header)
 		if err == nil || isRejection(err) || ctx.Err() != nil || time.Now().After(deadline) {
 			return respBody, err
@@ -178,7 +186,7 @@ func (c *Cluster) requestWithRetry(
 
 // Get requests path from any node that responds, and decodes the JSON response into out.
 func (c *Cluster) Get(ctx context.Context, path string, out any) error {
-	b, err := c.requestAnyNode(ctx, http.MethodGet, path, nil, nil)
+	b, err := c.requestWithRetry(ctx, http.MethodGet, path, nil, nil)
 	if err != nil {
 		return err
 	}
@@ -221,6 +229,32 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	return nil, errors.New("no leader")
 }
 
+// WaitForLeader waits until a node reports itself as the leader, and returns it.
+func (c *Cluster) WaitForLeader(ctx context.Context) (leader *Node, err error) {
+	err = Await(ctx, "a leader", func() (err error) {
+		leader, err = c.Leader(ctx)
+		return err
+	})
+	return leader, err
+}
+
+// Term returns Raft's term as the leader reports it. It grows with each election.
+func (c *Cluster) Term(ctx context.Context) (uint64, error) {
+	var status nodeStatus
+	err := Await(ctx, "the leader's status", func() error {
+		leader, err := c.Leader(ctx)
+		if err != nil {
+			return err
+		}
+		b, err := leader.request(ctx, http.MethodGet, "/status", nil, nil)
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(b, &status)
+	})
+	return status.Cluster.Term, err
+}
+
 // IsLeader reports whether the node considers itself the leader. It returns false if the node does not respond within
 // two seconds.
 func (n *Node) IsLeader(ctx context.Context) bool {
@@ -250,9 +284,9 @@ func (n *Node) CheckKnowsLeader(ctx context.Context) error {
 	return err
 }
 
-// Init initializes a new cluster on this node, retrying for up to 20 seconds.
+// Init initializes a new cluster on this node, retrying until that succeeds.
 func (n *Node) Init(ctx context.Context) error {
-	return WaitFor(ctx, 20*time.Second, "the cluster to begin", func() error {
+	return Await(ctx, "the cluster to begin", func() error {
 		_, err := n.request(ctx, http.MethodPost, "/cluster/init", nil, nil)
 		return err
 	})

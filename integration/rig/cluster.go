@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -38,6 +39,13 @@ type Cluster struct {
 	EditVersion int           // version number in the command of jobs that set Edited
 	OutputTotal int           // output_total in bytes, or 0 for the default
 }
+
+// GenerousTimeouts holds lines of saltpeter_config for tests that need none of these limits to expire. They outlast
+// every wait, so a slow host can't make a start late or a machine lost.
+const GenerousTimeouts = `  misfire_grace: 10m
+  start_window: 10m
+  lost_after: 10m
+`
 
 // NewCluster creates the cluster's directories, key and configuration in dir. It does not start any process.
 func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfig string) (*Cluster, error) {
@@ -175,12 +183,12 @@ func (c *Cluster) Bootstrap(ctx context.Context) error {
 
 // WaitHealthy waits until every node is healthy and there is a leader.
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
-	return WaitFor(ctx, time.Minute, "all nodes to work", func() error { return c.CheckHealthy(ctx) })
+	return Await(ctx, "all nodes to work", func() error { return c.CheckHealthy(ctx) })
 }
 
 // WaitForJobs waits until all jobs are active.
 func (c *Cluster) WaitForJobs(ctx context.Context) error {
-	return WaitFor(ctx, time.Minute, "configuration active", func() error {
+	return Await(ctx, "configuration active", func() error {
 		var page page[struct{}]
 		if err := c.Get(ctx, "/jobs?limit=1000", &page); err != nil {
 			return err
@@ -199,8 +207,8 @@ func (c *Cluster) StopAll() error {
 		if !n.Alive() {
 			continue
 		}
-		if err := n.Stop(syscall.SIGTERM, 30*time.Second); err != nil {
-			errs = append(errs, err, n.Stop(syscall.SIGKILL, 10*time.Second))
+		if err := n.Stop(syscall.SIGTERM); err != nil {
+			errs = append(errs, err, n.Stop(syscall.SIGKILL))
 			continue
 		}
 		if code := n.Proc.ProcessState.ExitCode(); code != 0 {
@@ -213,7 +221,7 @@ func (c *Cluster) StopAll() error {
 // Kill sends SIGKILL to all of the cluster's processes, including wrappers and commands, whatever their state.
 func (c *Cluster) Kill() {
 	for _, n := range c.Nodes {
-		_ = n.Stop(syscall.SIGKILL, 10*time.Second)
+		_ = n.Stop(syscall.SIGKILL)
 	}
 	KillLeftovers(c.Dir)
 }
@@ -221,7 +229,7 @@ func (c *Cluster) Kill() {
 // KillLeftovers kills all processes that belong to the cluster in dir.
 func KillLeftovers(dir string) {
 	// A process may start a child just before it is killed. The next round finds that child.
-	for range 50 {
+	for deadline := time.Now().Add(await.Limit); time.Now().Before(deadline); {
 		pids := findProcesses(dir)
 		if len(pids) == 0 {
 			return
@@ -253,10 +261,18 @@ func findProcesses(dir string) []int {
 	return pids
 }
 
-// WaitFor calls check repeatedly until it returns nil, the timeout expires or ctx is done.
+// Await calls check until it returns nil or ctx is done. It gives up after await.Limit, which only ends a test that
+// hangs.
+func Await(ctx context.Context, description string, check func() error) error {
+	return WaitFor(ctx, await.Limit, description, check)
+}
+
+// WaitFor is like Await with another limit. It is for long workloads, and for promises about speed.
 func WaitFor(ctx context.Context, timeout time.Duration, description string, check func() error) error {
+	// Most checks send requests, so the pauses grow to leave the CPU to the nodes.
+	const firstPause, maxPause = 20 * time.Millisecond, 200 * time.Millisecond
 	deadline := time.Now().Add(timeout)
-	for {
+	for pause := firstPause; ; pause = min(pause+pause/4, maxPause) {
 		err := check()
 		switch {
 		case err == nil:
@@ -266,6 +282,6 @@ func WaitFor(ctx context.Context, timeout time.Duration, description string, che
 		case time.Now().After(deadline):
 			return fmt.Errorf("wait %s for %s: %w", timeout, description, err)
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(pause)
 	}
 }

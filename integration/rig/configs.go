@@ -61,7 +61,7 @@ func (c *Cluster) CheckActiveVersion(ctx context.Context, job string, version in
 
 // TransferLeadership transfers leadership to n, retrying until n is the leader.
 func (c *Cluster) TransferLeadership(ctx context.Context, n *Node) error {
-	return WaitFor(ctx, 40*time.Second, n.Name+" to lead", func() error {
+	return Await(ctx, n.Name+" to lead", func() error {
 		if n.IsLeader(ctx) {
 			return nil
 		}

@@ -91,7 +91,7 @@ func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *No
 	o.History.epochs = append(o.History.epochs, e)
 	o.History.windows = append(o.History.windows, e.window)
 	o.History.mu.Unlock()
-	err := WaitFor(ctx, time.Minute, "the new epoch", func() error {
+	err := Await(ctx, "the new epoch", func() error {
 		n := o.Cluster.Nodes[int(o.Cluster.nextNode.Add(1))%len(o.Cluster.Nodes)]
 		if !n.Alive() {
 			return fmt.Errorf("%s is down", n.Name)

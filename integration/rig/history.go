@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // MaintenanceWindow records when the test's simulated user started and ended a maintenance window. The exact times are
@@ -228,7 +230,7 @@ func (o *Operator) endMaintenance(ctx context.Context, window *MaintenanceWindow
 
 // Drain starts a cluster-wide maintenance window, kills the runs of JobLong, which could take minutes, and waits until
 // all runs, commands and wrappers have ended. It returns the window.
-func (o *Operator) Drain(ctx context.Context, timeout time.Duration) (*MaintenanceWindow, error) {
+func (o *Operator) Drain(ctx context.Context) (*MaintenanceWindow, error) {
 	finalWindow, err := o.StartMaintenance(ctx, "all", "")
 	if err != nil {
 		return nil, err
@@ -240,13 +242,12 @@ func (o *Operator) Drain(ctx context.Context, timeout time.Duration) (*Maintenan
 		}
 	}
 	if err == nil {
-		err = errors.Join(o.Cluster.WaitIdle(ctx, timeout), o.Cluster.CheckAllAlive())
+		err = errors.Join(o.Cluster.WaitIdle(ctx, await.Limit), o.Cluster.CheckAllAlive())
 	}
 	if err != nil {
 		return nil, err
 	}
-	// A command whose wrapper was killed runs for at most fifteen seconds.
-	return finalWindow, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.Cluster.CheckOnlyNodesRunning)
+	return finalWindow, Await(ctx, "commands and wrappers to end", o.Cluster.CheckOnlyNodesRunning)
 }
 
 // RunActions performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -44,7 +45,7 @@ func newNode(c *Cluster, i int) *Node {
 		return new(net.Dialer).DialContext(ctx, "unix", n.socketPath())
 	}
 	n.client = &http.Client{
-		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 15 * time.Second,
+		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: await.Limit,
 	}
 	return n
 }
@@ -58,6 +59,12 @@ func (n *Node) configDir() string {
 
 func (n *Node) socketPath() string { return filepath.Join(n.Cluster.Dir, n.Name+".sock") }
 func (n *Node) logPath() string    { return filepath.Join(n.Cluster.Dir, n.Name+".log") }
+
+// Log returns what the node's processes have logged so far.
+func (n *Node) Log() string {
+	text, _ := os.ReadFile(n.logPath()) // a node that was never started has no log
+	return string(text)
+}
 
 // Start starts the node's process. env is added to the environment of the cluster and the node.
 func (n *Node) Start(env ...string) error {
@@ -128,7 +135,7 @@ func (n *Node) Alive() bool {
 }
 
 // Stop sends sig to the node, resumes it in case it is paused, and waits for it to exit.
-func (n *Node) Stop(sig syscall.Signal, timeout time.Duration) error {
+func (n *Node) Stop(sig syscall.Signal) error {
 	if !n.Alive() {
 		return nil
 	}
@@ -136,10 +143,15 @@ func (n *Node) Stop(sig syscall.Signal, timeout time.Duration) error {
 		return err
 	}
 	_ = n.Signal(syscall.SIGCONT)
+	return n.WaitForExit()
+}
+
+// WaitForExit waits until the node's process has exited.
+func (n *Node) WaitForExit() error {
 	select {
 	case <-n.Exited:
 		return nil
-	case <-time.After(timeout):
-		return fmt.Errorf("%s did not end within %s of %v", n.Name, timeout, sig)
+	case <-time.After(await.Limit):
+		return fmt.Errorf("%s did not exit within %s", n.Name, await.Limit)
 	}
 }

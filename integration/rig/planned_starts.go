@@ -37,7 +37,7 @@ func (o *Operator) PlanAndCancelStarts(ctx context.Context) error {
 	if err := errors.Join(o.cancelStart(ctx, starts[1]), o.cancelStart(ctx, starts[2])); err != nil {
 		return err
 	}
-	return WaitFor(ctx, time.Minute, "the planned starts to be decided", func() error {
+	return Await(ctx, "the planned starts to be decided", func() error {
 		for _, p := range starts {
 			id, state, err := o.requestPlannedStart(ctx, p)
 			if err != nil || id != p.id || state == "planned" {

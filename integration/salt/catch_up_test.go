@@ -36,7 +36,7 @@ func TestCatchUpSurvivesLeaderKill(t *testing.T) {
 	}
 
 	oldLeader := env.leader()
-	env.must(oldLeader.Stop(syscall.SIGKILL, 10*time.Second))
+	env.must(oldLeader.Stop(syscall.SIGKILL))
 	env.startMinionAndCheckCatchUp("mn06", "m6", scheduled.ID, 2)
 	env.must(oldLeader.Start())
 	env.startMinionAndCheckCatchUp("mn05", "m5", scheduled.ID, 3)

@@ -199,7 +199,7 @@ func (e *testEnv) runPhase(name string, duration time.Duration, injectFault func
 // stopAndVerify ends all runs, compares the machines' execution logs with the replicated state, and stops the nodes.
 func (e *testEnv) stopAndVerify() {
 	e.t.Helper()
-	end, err := e.operator.Drain(e.ctx, 2*time.Minute)
+	end, err := e.operator.Drain(e.ctx)
 	e.must(err)
 	evidence, err := e.cluster.Collect(e.ctx, e.history, end)
 	e.must(err)
@@ -220,7 +220,7 @@ func (e *testEnv) leader() *rig.Node {
 // killAndRestart kills a node, starts it again after downtime, and waits until all nodes are healthy.
 func (e *testEnv) killAndRestart(n *rig.Node, downtime time.Duration) error {
 	from := time.Now()
-	if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := n.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	time.Sleep(downtime)

@@ -127,7 +127,7 @@ func (f *largeFleet) play(e *testEnv, scenario fleetScenario) {
 			"start", "fleet-0").Run())
 	}
 	if scenario.killsLeader {
-		e.must(leader.Stop(syscall.SIGKILL, 10*time.Second))
+		e.must(leader.Stop(syscall.SIGKILL))
 	}
 
 	delay := waitForStamps(e, stamps, f.up*len(jobs)).Sub(start)

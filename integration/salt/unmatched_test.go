@@ -128,7 +128,7 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 		env.must(master.CopyCachedData("m1", "m2"))
 	}
 	env.must(env.killAndRestart(env.leader(), 0))
-	env.must(env.cluster.Nodes[0].Stop(syscall.SIGKILL, 10*time.Second))
+	env.must(env.cluster.Nodes[0].Stop(syscall.SIGKILL))
 	env.leader()
 
 	env.waitForState(env.startRun("group"), "m2", "ok")

@@ -239,7 +239,7 @@ func (e *testEnv) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	time.Sleep(time.Second)

@@ -93,9 +93,9 @@ func (t *stressTest) restartNode(ctx context.Context, result *faultResult, h *ho
 // stopNode sends sig to a node and waits for it to exit. It records a violation if the node does not exit in time, or
 // exits with an error after SIGTERM.
 func (t *stressTest) stopNode(result *faultResult, h *host, sig syscall.Signal) error {
-	if err := h.Stop(sig, exitTimeout); err != nil {
+	if err := h.Stop(sig); err != nil {
 		result.addViolation("%v", err)
-		if err := h.Stop(syscall.SIGKILL, exitTimeout); err != nil {
+		if err := h.Stop(syscall.SIGKILL); err != nil {
 			return err
 		}
 	}

@@ -217,7 +217,7 @@ func (t *stressTest) chooseVictim(ctx context.Context, f fault) (*host, error) {
 // drainAndCheck waits for all runs to finish, runs the checker, stops the nodes, and attributes the violations to the
 // faults.
 func (t *stressTest) drainAndCheck(ctx context.Context, results []*faultResult) error {
-	finalWindow, err := t.operator.Drain(ctx, 150*time.Second)
+	finalWindow, err := t.operator.Drain(ctx)
 	if err != nil {
 		return err
 	}

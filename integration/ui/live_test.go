@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
@@ -36,7 +35,7 @@ func TestLiveOutputSurvivesLeaderChange(t *testing.T) {
 	page.navigate(nodeURL(follower, "/ui/runs/"+run))
 	page.waitForText("#out", "line 50\n")
 	eval[bool](page, "window.marked = true")
-	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	page.waitForText("h1", "succeeded on m1")
@@ -59,7 +58,7 @@ func TestLiveOutputThroughLoadBalancer(t *testing.T) {
 	page.waitForText("#out", "line 50\n")
 	eval[bool](page, "window.marked = true")
 	servingNode := proxy.busiestNode()
-	if err := servingNode.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := servingNode.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	page.waitForText("h1", "succeeded on m1")
@@ -160,7 +159,7 @@ func TestOverviewShowsFailoverThroughLoadBalancer(t *testing.T) {
 		new MutationObserver(() => { window.warnings += !notice.hidden; }).observe(notice, { attributes: true });
 		return true;
 	})()`)
-	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	page.waitForText("#health", leader.Name+" is down")
