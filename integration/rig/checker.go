@@ -252,7 +252,9 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, true)
 	case "timeout":
-		if job.Timeout == 0 || len(executions) == 0 || ended {
+		// On a slow host, the time can be over before the command has logged its start.
+		isEarly := run.endedOr(time.Now()).Sub(at) < time.Duration(job.Timeout)*time.Second
+		if job.Timeout == 0 || isEarly || ended {
 			reportTarget("G4", "its time was not over")
 		}
 		c.checkOutput(reportTarget, key, job, target, false)

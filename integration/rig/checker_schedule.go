@@ -117,6 +117,8 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 		})
 	case "missed":
 		return c.mayHaveMissedTick(job, at)
+	case "overload":
+		return job.AllowOverlap && c.hadQueuedRun(job, at)
 	default:
 		return false
 	}
@@ -137,12 +139,11 @@ func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
 	if !job.AllowOverlap && slices.ContainsFunc(c.history.nodeOutages, includesTick) {
 		return true
 	}
-	// The host may have been so busy that everything due at that time was decided late.
-	grace := max(time.Duration(job.misfireGrace())*time.Second, 2*time.Second)
-	wasClaimedLate := func(run Run) bool {
-		return run.Scheduled != nil && run.Scheduled.Equal(at) && run.Claimed.Sub(at) > grace
+	if !job.AllowOverlap && c.wasClaimedWithOverdueTick(at) {
+		return true
 	}
-	if slices.ContainsFunc(c.runs, wasClaimedLate) {
+	grace := max(time.Duration(job.misfireGrace())*time.Second, maxClaimDelay)
+	if c.latestDecisionTime(at).Sub(at) >= grace {
 		return true
 	}
 	// For a missed start, docs/troubleshooting.md: "No node led within misfire_grace"
@@ -150,6 +151,64 @@ func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
 	return slices.ContainsFunc(c.history.nodeOutages, func(o outage) bool {
 		return o.from.Before(graceEnd) && o.to.Add(outageSlack).After(graceEnd) && o.to.Sub(o.from)+outageSlack >= grace
 	})
+}
+
+// wasClaimedWithOverdueTick reports whether a run shows that the leader was catching up when tick became due, as after
+// an election that the test didn't cause.
+func (c *checker) wasClaimedWithOverdueTick(tick time.Time) bool {
+	return slices.ContainsFunc(c.runs, func(run Run) bool {
+		if run.Scheduled == nil || run.Scheduled.After(tick) || run.Claimed.Before(tick) {
+			return false
+		}
+		return run.Claimed.Sub(*run.Scheduled) >= maxClaimDelay
+	})
+}
+
+// latestDecisionTime returns a time by which tick had been decided. The leader decides the ticks of all jobs in order,
+// so that is the claim of the first run that was due then or later. It returns tick if there is no such run.
+func (c *checker) latestDecisionTime(tick time.Time) time.Time {
+	var first *Run
+	for i := range c.runs {
+		run := &c.runs[i]
+		if run.Scheduled == nil || run.Scheduled.Before(tick) {
+			continue
+		}
+		if first == nil || run.Scheduled.Before(*first.Scheduled) {
+			first = run
+		}
+	}
+	if first == nil {
+		return tick
+	}
+	return *first.Claimed
+}
+
+// hadQueuedRun reports whether an earlier run of the job had not started all its commands when tick became due, and
+// needed long for that.
+// docs/planning.md: "A machine that waits for its turn counts as busy, so the job's next start may be skipped."
+func (c *checker) hadQueuedRun(job *Job, tick time.Time) bool {
+	decidedAt := c.latestDecisionTime(tick)
+	return slices.ContainsFunc(c.runs, func(run Run) bool {
+		if run.Job != job.Name || run.Claimed.After(decidedAt) {
+			return false
+		}
+		lastStart := c.lastCommandStart(&run)
+		return lastStart.After(tick) && lastStart.Sub(*run.Claimed) >= maxClaimDelay
+	})
+}
+
+// lastCommandStart returns when the last of the run's commands started, or when the run ended if none did.
+func (c *checker) lastCommandStart(run *Run) (last time.Time) {
+	for _, target := range c.Targets[run.ID] {
+		for _, execution := range c.executions[TargetKey{run.ID, target.Machine}] {
+			start, _ := execution.Times()
+			last = maxTime(last, start)
+		}
+	}
+	if last.IsZero() {
+		return run.endedOr(time.Now())
+	}
+	return last
 }
 
 // checkOverlaps checks that a job that forbids overlap never ran two commands at once on one machine.

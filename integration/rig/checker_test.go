@@ -273,9 +273,61 @@ func TestOverlapSkipNeedsRunningCommandOrMissingResult(t *testing.T) {
 func TestMissedSkipIsValidAfterLateClaim(t *testing.T) {
 	for delay, want := range map[float64]bool{59: false, 61: true} {
 		c := checker{Evidence: validEvidence()}
+		c.jobs[0].AllowOverlap = true
 		c.runs = append(c.runs, Run{ID: "c_20", Job: "c", Scheduled: atSecond(20), Claimed: atSecond(20 + delay)})
 		if got := c.isValidSkipReason(c.jobs[0], *atSecond(20), "missed"); got != want {
 			t.Errorf("with another run claimed %g s late, missed is valid = %t; want true only above 60 s", delay, got)
+		}
+	}
+}
+
+// A job without overlap may miss a tick if the leader was catching up then, although the test caused no outage.
+func TestMissedSkipIsValidWhileLeaderCatchesUp(t *testing.T) {
+	for _, tt := range []struct {
+		name               string
+		scheduled, claimed float64
+		want               bool
+	}{
+		{"on time", 19, 20.5, false},
+		{"overdue", 18, 20.5, true},
+		{"overdue before the tick", 16, 19.5, false},
+		{"overdue after the tick", 21, 25, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			c := checker{Evidence: validEvidence()}
+			c.runs = append(c.runs, Run{Job: "c", Scheduled: atSecond(tt.scheduled), Claimed: atSecond(tt.claimed)})
+
+			if got := c.isValidSkipReason(c.jobs[0], *atSecond(20), "missed"); got != tt.want {
+				t.Errorf("missed is valid = %t, want %t", got, tt.want)
+			}
+		})
+	}
+}
+
+func TestOverloadSkipNeedsQueuedRun(t *testing.T) {
+	for start, want := range map[float64]bool{19: false, 21: true} {
+		c := checker{Evidence: validEvidence()}
+		c.jobs[0].AllowOverlap = true
+		c.executions[TargetKey{"a_10", "m1"}][0].Start.unixNano = atSecond(start).UnixNano()
+
+		if got := c.isValidSkipReason(c.jobs[0], *atSecond(20), "overload"); got != want {
+			t.Errorf("the earlier run starts at second %g: overload is valid = %t, want %t", start, got, want)
+		}
+	}
+}
+
+func TestTimeoutNeedsItsTime(t *testing.T) {
+	for end, wantViolations := range map[float64]int{11: 1, 11.2: 0} {
+		e := validEvidence()
+		key := TargetKey{"a_10", "m1"}
+		delete(e.executions, key)
+		delete(e.output, key)
+		e.jobs[0].Timeout = 1
+		e.runs[0].Ended = atSecond(end) // claimed at 10.1
+		e.Targets["a_10"][0].State = "timeout"
+
+		if got := Check(e); len(got) != wantViolations {
+			t.Errorf("end at second %v: violations = %v, want %d", end, got, wantViolations)
 		}
 	}
 }

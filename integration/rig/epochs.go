@@ -116,7 +116,8 @@ func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 // docs/promises.md: "G2 records nothing for the time that a restore skips. A recovery can forget the last runs too."
 func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
-		return tick.After(e.captureStart.Add(-epochSlack)) && !tick.After(e.activateAcked)
+		mayBeUndecided := tick.After(e.captureStart.Add(-epochSlack)) || c.latestDecisionTime(tick).After(e.captureEnd)
+		return mayBeUndecided && !tick.After(e.activateAcked)
 	})
 }
 
