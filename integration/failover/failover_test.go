@@ -9,6 +9,7 @@ import (
 
 	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the node changes
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper" // invalidates the cached test result when the wrapper changes
@@ -17,17 +18,18 @@ import (
 func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	ctx := t.Context()
 	job := &rig.Job{
-		Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, Seconds: 1.5, AllowOverlap: true,
+		Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, UntilFile: "release", AllowOverlap: true,
 	}
 	cluster := startCluster(t, job)
 	history := rig.NewHistory()
 	history.JobsActiveAt = time.Now()
 	waitForStarts(t, cluster, history.JobsActiveAt, 3)
 
-	// Each command outlasts the next tick, so one is always running when the leader dies.
-	leader, err := cluster.Leader(ctx)
+	// The commands that have started so far end during the election.
+	leader, err := cluster.WaitForLeader(ctx)
 	must(t, err)
 	must(t, leader.Stop(syscall.SIGKILL))
+	must(t, cluster.ReleaseCommands(job.Name))
 	lastTick := waitForStarts(t, cluster, time.Now(), 3)
 	must(t, leader.Start())
 	must(t, cluster.WaitHealthy(ctx))
@@ -35,7 +37,7 @@ func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	operator := &rig.Operator{Cluster: cluster, History: history}
 	maintenance, err := operator.StartMaintenance(ctx, "all", "")
 	must(t, err)
-	must(t, cluster.WaitIdle(ctx, time.Minute))
+	must(t, cluster.WaitIdle(ctx, await.Limit))
 	evidence, err := cluster.Collect(ctx, history, maintenance)
 	must(t, err)
 	for _, violation := range append(rig.Check(evidence), cluster.LogErrors()...) {
@@ -59,7 +61,7 @@ func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
 	dir, err := os.MkdirTemp("", "sp-failover.") // t.TempDir's name is too long for Unix sockets
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	cluster, err := rig.NewCluster(dir, binaries, 3, []*rig.Job{job}, "")
+	cluster, err := rig.NewCluster(dir, binaries, 3, []*rig.Job{job}, rig.GenerousTimeouts)
 	must(t, err)
 	t.Cleanup(func() {
 		cluster.Kill()
@@ -82,7 +84,7 @@ func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
 func waitForStarts(t *testing.T, cluster *rig.Cluster, since time.Time, n int64) int64 {
 	t.Helper()
 	lastTick := since.Unix() + n
-	must(t, rig.WaitFor(t.Context(), time.Minute, "commands to start", func() error {
+	must(t, rig.Await(t.Context(), "commands to start", func() error {
 		starts := startsByTick(t, cluster)
 		for tick := since.Unix() + 1; tick <= lastTick; tick++ {
 			if starts[tick] == 0 {

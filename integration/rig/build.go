@@ -11,13 +11,18 @@ import (
 // Binaries holds the paths of the programs under test, and of the command that the test jobs run.
 type Binaries struct{ Node, Wrapper, CLI, TestCommand string }
 
-// Build compiles the programs into dir with the given build tags.
+// Build compiles the programs into dir. The build tags apply to the node and the wrapper.
 func Build(dir, tags string) (bin Binaries, err error) {
-	for pkg, path := range map[string]*string{
-		"cmd/saltpeter": &bin.Node, "cmd/sp_wrapper": &bin.Wrapper, "cmd/spctl": &bin.CLI,
-		"integration/rig/testcommand": &bin.TestCommand,
+	for _, program := range []struct {
+		pkg, tags string
+		path      *string
+	}{
+		{"cmd/saltpeter", tags, &bin.Node},
+		{"cmd/sp_wrapper", tags, &bin.Wrapper},
+		{"cmd/spctl", "", &bin.CLI},
+		{"integration/rig/testcommand", "", &bin.TestCommand},
 	} {
-		if *path, err = programs.Install(dir, pkg, tags); err != nil {
+		if *program.path, err = programs.Install(dir, program.pkg, program.tags); err != nil {
 			return bin, err
 		}
 	}

@@ -2,6 +2,7 @@ package rig
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -127,6 +128,22 @@ func (c *Cluster) CountRunning(job string) (n int, err error) {
 		}
 	}
 	return n, err
+}
+
+// WaitForRunning waits until the number of the job's running commands is between least and most.
+func (c *Cluster) WaitForRunning(ctx context.Context, job string, least, most int) error {
+	return Await(ctx, "the commands of "+job, func() error {
+		n, err := c.CountRunning(job)
+		if err == nil && (n < least || n > most) {
+			err = fmt.Errorf("%d are running", n)
+		}
+		return err
+	})
+}
+
+// ReleaseCommands creates the job's UntilFile, so that its commands end.
+func (c *Cluster) ReleaseCommands(job string) error {
+	return os.WriteFile(filepath.Join(c.Dir, c.Job(job).UntilFile), nil, 0o644)
 }
 
 // CountEnded returns the number of the job's commands that ended between from and to, according to the execution logs.

@@ -19,8 +19,8 @@ type Job struct {
 	Machines    int    // number of machines that Targets matches
 	OutputBytes int
 	Seconds     float64 // how long each command runs
-	// UntilFile names a file in the cluster's directory. If it is set, commands ignore Seconds and end within a second
-	// after that file is created.
+	// UntilFile names a file in the cluster's directory. If it is set, commands end within a second after that file
+	// is created, but not before Seconds have passed.
 	UntilFile    string
 	ExitCode     int
 	AllowOverlap bool
@@ -88,7 +88,7 @@ func (j *Job) toYAML(c *Cluster) string {
 	}
 	duration := fmt.Sprintf("%g", j.Seconds)
 	if j.UntilFile != "" {
-		duration = "@" + filepath.Join(c.Dir, j.UntilFile)
+		duration += "@" + filepath.Join(c.Dir, j.UntilFile)
 	}
 	if j.SlowMachine != "" {
 		duration = fmt.Sprintf(`$([ "$SP_MACHINE_ID" = %s ] && echo %s || echo 0.1)`, j.SlowMachine, duration)
@@ -130,7 +130,7 @@ func (j *Job) toYAML(c *Cluster) string {
 	return b.String()
 }
 
-// command returns the job's command line. duration is the SECONDS or @FILE argument of testcommand.
+// command returns the job's command line. duration is the SECONDS[@FILE] argument of testcommand.
 func (j *Job) command(c *Cluster, duration string) string {
 	return fmt.Sprintf("exec %s %s %d %s %d",
 		c.Bin.TestCommand, c.ExecutionLogDir(), j.OutputBytes, duration, j.ExitCode)

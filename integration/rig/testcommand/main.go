@@ -1,14 +1,15 @@
 // Command testcommand is the command that the rig's jobs run. It logs its start, writes reproducible output, logs its
 // end and exits. It syncs each log line before it continues, so the execution log is a reliable record of what ran.
 //
-//	testcommand DIR BYTES SECONDS|@FILE CODE [ANYTHING…]
+//	testcommand DIR BYTES SECONDS[@FILE] CODE [ANYTHING…]
 //
 // Each machine has its own log, DIR/MACHINE, with lines of the form "start|end JOB INSTANCE MACHINE PID PPID
 // NANOSECONDS CODE".
 //
 // The output is BYTES bytes from a generator that is seeded with the instance and the machine (see rig.ExpectedOutput).
-// It is written over SECONDS, in one chunk every 100 ms, and in at least ten chunks. With @FILE, the command instead
-// waits until that file exists, and then for up to one more second, depending on the first byte of its output.
+// It is written over SECONDS, in one chunk every 100 ms, and in at least ten chunks. With @FILE, that applies to the
+// first half. The command writes the rest when the file exists, after up to one more second that depends on the first
+// byte of its output.
 package main
 
 import (
@@ -40,12 +41,10 @@ func run(args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	file, waitsForFile := strings.CutPrefix(args[2], "@")
-	seconds := 0.0
-	if !waitsForFile {
-		if seconds, err = strconv.ParseFloat(args[2], 64); err != nil {
-			return 0, err
-		}
+	secondsText, file, waitsForFile := strings.Cut(args[2], "@")
+	seconds, err := strconv.ParseFloat(secondsText, 64)
+	if err != nil {
+		return 0, err
 	}
 	code, err := strconv.Atoi(args[3])
 	if err != nil {
@@ -71,10 +70,14 @@ func run(args []string) (int, error) {
 		return 0, err
 	}
 	output := rig.ExpectedOutput(instance, machine, size)
+	duration := time.Duration(seconds * float64(time.Second))
 	if waitsForFile {
+		writeOutput(output[:size/2], duration)
 		waitForFile(file, time.Duration(output[0])*time.Second/256)
+		writeOutput(output[size/2:], 0)
+	} else {
+		writeOutput(output, duration)
 	}
-	writeOutput(output, time.Duration(seconds*float64(time.Second)))
 	return code, logEvent("end")
 }
 
