@@ -3,6 +3,7 @@ package crash
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -91,12 +92,29 @@ func peerList(c *rig.Cluster) string {
 	return strings.Join(list, ",")
 }
 
-// armNode sets the crash point of a running node. An empty setting disarms the node.
-func armNode(n *rig.Node, setting string) error {
-	if err := os.WriteFile(nodeArmPath(n), []byte(setting+"\n"), 0o644); err != nil {
+// armNode sets the crash point of a running node, from the next point that it reaches. An empty setting disarms the
+// node.
+func armNode(n *rig.Node, setting string) error { return writeArmFile(nodeArmPath(n), setting) }
+
+// writeArmFile writes the file atomically, because a process may take it at any moment.
+func writeArmFile(path, setting string) error {
+	if err := os.WriteFile(path+".new", []byte(setting), 0o644); err != nil {
 		return err
 	}
-	return n.Signal(syscall.SIGUSR1)
+	return os.Rename(path+".new", path)
+}
+
+// resumeStopped sends SIGCONT to a process that has hit a point with the action "stop". The process logs the hit before
+// it stops itself, so the function first waits for that.
+func resumeStopped(ctx context.Context, pid int) error {
+	err := rig.Await(ctx, fmt.Sprintf("process %d to stop", pid), func() error {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err == nil && !bytes.Contains(stat, []byte(") T ")) {
+			return fmt.Errorf("its status is %.40s", stat)
+		}
+		return nil
+	})
+	return errors.Join(err, syscall.Kill(pid, syscall.SIGCONT))
 }
 
 // crashHit is one line of a crash log. It records that a process reached its armed crash point.

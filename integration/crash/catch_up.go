@@ -58,7 +58,7 @@ func (ch *chain) activateCatchUpEdit(ctx context.Context) error {
 	if err := ch.cluster.WriteConfig(); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, 40*time.Second, "the edit of "+jobCatchUp, func() error {
+	return rig.Await(ctx, "the edit of "+jobCatchUp, func() error {
 		var job struct {
 			Command string `json:"command"`
 		}
@@ -79,7 +79,7 @@ func (ch *chain) waitUntilCaughtUp(ctx context.Context) error {
 
 // waitForCatchUpJob waits until all runs of jobCatchUp have ended, and isWanted accepts one of them.
 func (ch *chain) waitForCatchUpJob(ctx context.Context, description string, isWanted func(rig.Run) bool) error {
-	return rig.WaitFor(ctx, 90*time.Second, description, func() error {
+	return rig.Await(ctx, description, func() error {
 		runs, err := rig.List[rig.Run](ctx, ch.cluster, "/jobs/"+jobCatchUp+"/runs")
 		isUnfinished := func(run rig.Run) bool { return run.Ended == nil }
 		if slices.ContainsFunc(runs, isUnfinished) || !slices.ContainsFunc(runs, isWanted) {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
@@ -41,10 +40,8 @@ type Result struct {
 	Elapsed    time.Duration
 }
 
-const (
-	stopDuration = 4 * time.Second  // how long a stopped process stays stopped
-	hitTimeout   = 90 * time.Second // how long a case waits for its point to be hit
-)
+// stopDuration is how long a stopped process stays stopped.
+const stopDuration = 4 * time.Second
 
 // timingConfig shortens the timeouts that would make a case slow. A stopped wrapper must still be able to start its
 // command afterward, even on a busy host. A grant must be used within a third of lost_after, so both that time and
@@ -272,7 +269,7 @@ func resumeStoppedWrappers(ctx context.Context, c *rig.Cluster) {
 				continue
 			}
 			if ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration {
-				_ = syscall.Kill(hit.pid, syscall.SIGCONT)
+				_ = resumeStopped(ctx, hit.pid) // the checker reports a wrapper that stays stopped
 				seenAt[i] = time.Time{}
 			}
 		}

@@ -88,6 +88,14 @@ func (l testLogWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// sampleTimeouts is timingConfig with more time for a start. That costs nothing, because the sample waits as long for
+// its lost machines.
+const sampleTimeouts = `  start_window: 45
+  silence_to_ping: 2
+  ping_timeout: 3
+  lost_after: 45
+`
+
 // TestSweepSample runs about a minute's worth of cases. "make crashpoints" runs all of them.
 func TestSweepSample(t *testing.T) {
 	t.Parallel()
@@ -111,6 +119,7 @@ func runOnTwoClusters(t *testing.T, cases []Case) {
 		Seed:        1,
 		ChainLength: (len(cases) + 1) / 2,
 		Parallel:    2,
+		Timeouts:    sampleTimeouts,
 		Log:         testLogWriter{t},
 		Bin:         mustBuild(t),
 	}
@@ -141,7 +150,9 @@ func TestProductHasNoCrashPoints(t *testing.T) {
 	}
 	dir := newTestDir(t)
 	mustBuild(t)
-	mustRun(t, root, append([]string{"go", "build", "-o", dir + "/"}, products...)...)
+	if _, err := rig.Build(dir, ""); err != nil {
+		t.Fatal(err)
+	}
 	for name, function := range map[string]string{"saltpeter": "crash/seams.", "sp_wrapper": "crash/wrapperseams."} {
 		if binaryContains(t, filepath.Join(dir, name), function) {
 			t.Errorf("the release build of %s contains crash points", name)

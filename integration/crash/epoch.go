@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -85,7 +86,7 @@ func (ch *chain) restartThenArm(ctx context.Context, n *rig.Node, setting string
 	if err := n.Start(); err != nil {
 		return err
 	}
-	err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader", func() error { return n.CheckKnowsLeader(ctx) })
+	err := rig.Await(ctx, n.Name+" to know a leader", func() error { return n.CheckKnowsLeader(ctx) })
 	if err != nil {
 		return err
 	}
@@ -158,13 +159,16 @@ func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, da
 	if len(ch.cluster.Nodes) == 1 {
 		return errors.New("the point was not passed, and a cluster can be recovered once")
 	}
-	selected, err := ch.chooseNodesToArm(ctx, crashPoint{})
-	if err != nil {
+	// Some runs must be unfinished at the kill.
+	if err := ch.cluster.WaitForRunning(ctx, "chatty", 1, math.MaxInt); err != nil {
 		return err
 	}
-	leader := selected[0]
-	time.Sleep(5 * time.Second) // so that some runs are unfinished at the kill
 	release := ch.operator.Pause()
+	leader, err := ch.cluster.WaitForLeader(ctx)
+	if err != nil {
+		release()
+		return err
+	}
 	epoch, err := ch.operator.LoseMajority(func() (err error) {
 		for _, n := range append(otherNodes(ch.cluster, leader), leader) {
 			err = errors.Join(err, n.Stop(syscall.SIGKILL))

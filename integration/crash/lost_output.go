@@ -15,13 +15,8 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-const (
-	// minSegmentAge is the age of a segment's index after which every node has taken a snapshot that includes the
-	// segment.
-	minSegmentAge = 12 * time.Second
-	// lossDetectionDelay is the time that the leader needs to check twice for segments that no node has.
-	lossDetectionDelay = 11 * time.Second
-)
+// lossDetectionDelay is the time that the leader needs to check twice for segments that no node has.
+const lossDetectionDelay = 11 * time.Second
 
 // loseOutput kills all nodes, deletes one output segment from all of them, and restarts them with the crash point p
 // armed.
@@ -32,11 +27,7 @@ func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) e
 	if err := ch.waitForReadableOutput(ctx); err != nil { // an earlier attempt may have missed the point
 		return err
 	}
-	var segments []string
-	err := rig.WaitFor(ctx, 60*time.Second, "two segments of output that a snapshot names", func() (err error) {
-		segments, err = ch.pickOldSegments()
-		return err
-	})
+	segments, err := ch.pickOldSegments(ctx)
 	if err != nil {
 		return err
 	}
@@ -72,7 +63,7 @@ func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoi
 		}
 	}
 	for _, n := range nodes {
-		err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
+		err := rig.Await(ctx, n.Name+" to know a leader",
 			func() error { return n.CheckKnowsLeader(ctx) })
 		if err != nil {
 			return err
@@ -89,32 +80,67 @@ func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoi
 
 func segmentDir(n *rig.Node) string { return filepath.Join(n.Dir, "data", "segments", "output") }
 
-// pickOldSegments returns two random segments that all nodes have and that their latest snapshots include.
-func (ch *chain) pickOldSegments() ([]string, error) {
-	var segments []string
-	for i, n := range ch.cluster.Nodes {
-		files, err := os.ReadDir(segmentDir(n))
-		if err != nil {
-			return nil, err
+// pickOldSegments waits for two segments that all nodes have and that their latest snapshots include, and returns them.
+func (ch *chain) pickOldSegments(ctx context.Context) (segments []string, err error) {
+	err = rig.Await(ctx, "two segments of output that all snapshots include", func() error {
+		if segments = ch.listSealedSegments(); len(segments) < 2 {
+			return fmt.Errorf("%d are sealed", len(segments))
 		}
-		var onThisNode []string
-		for _, file := range files {
-			name, sealed := strings.CutSuffix(file.Name(), ".idx")
-			info, err := file.Info()
-			if sealed && err == nil && time.Since(info.ModTime()) > minSegmentAge {
-				onThisNode = append(onThisNode, name)
-			}
+		if err := ch.waitForSnapshots(ctx); err != nil {
+			return err
 		}
-		if i == 0 {
-			segments = onThisNode
+		remaining := ch.listSealedSegments()
+		segments = slices.DeleteFunc(segments, func(name string) bool { return !slices.Contains(remaining, name) })
+		if len(segments) < 2 {
+			return fmt.Errorf("%d are left after a compaction", len(segments))
 		}
-		segments = slices.DeleteFunc(segments, func(name string) bool { return !slices.Contains(onThisNode, name) })
-	}
-	if len(segments) < 2 {
-		return nil, fmt.Errorf("there are %d", len(segments))
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	ch.rand.Shuffle(len(segments), func(i, j int) { segments[i], segments[j] = segments[j], segments[i] })
 	return segments[:2], nil
+}
+
+// listSealedSegments returns the segments that are complete on all nodes.
+func (ch *chain) listSealedSegments() (segments []string) {
+	nodeCounts := map[string]int{}
+	for _, n := range ch.cluster.Nodes {
+		indexes, _ := filepath.Glob(segmentDir(n) + "/*.idx") // fails only for a malformed pattern
+		for _, path := range indexes {
+			name := strings.TrimSuffix(filepath.Base(path), ".idx")
+			nodeCounts[name]++
+			if nodeCounts[name] == len(ch.cluster.Nodes) {
+				segments = append(segments, name)
+			}
+		}
+	}
+	return segments
+}
+
+// waitForSnapshots waits until each node has a snapshot with all entries that are committed now.
+func (ch *chain) waitForSnapshots(ctx context.Context) error {
+	var status struct {
+		Index uint64 `json:"index"`
+	}
+	if err := ch.cluster.Get(ctx, "/status", &status); err != nil {
+		return err
+	}
+	isNewEnough := func(dir string) bool {
+		var term, index uint64
+		_, err := fmt.Sscanf(filepath.Base(dir), "%d-%d-", &term, &index)
+		return err == nil && index >= status.Index
+	}
+	return rig.Await(ctx, "a snapshot on each node", func() error {
+		for _, n := range ch.cluster.Nodes {
+			dirs, _ := filepath.Glob(n.Dir + "/data/raft/snapshots/*[0-9]") // an unfinished one ends in ".tmp"
+			if !slices.ContainsFunc(dirs, isNewEnough) {
+				return fmt.Errorf("%s has %v, want index %d", n.Name, dirs, status.Index)
+			}
+		}
+		return nil
+	})
 }
 
 // deleteChosenSegments deletes segments[0] from all nodes. If there are several nodes, it also deletes segments[1] from
@@ -151,7 +177,7 @@ func removeSegments(n *rig.Node, names ...string) (err error) {
 
 // waitForReadableOutput waits until every node serves output. A node serves no output while it is missing a segment.
 func (ch *chain) waitForReadableOutput(ctx context.Context) error {
-	return rig.WaitFor(ctx, 40*time.Second, "output to be readable on every node", func() error {
+	return rig.Await(ctx, "output to be readable on every node", func() error {
 		runs, err := rig.List[rig.Run](ctx, ch.cluster, "/jobs/"+jobTick+"/runs")
 		if err != nil {
 			return err

@@ -4,7 +4,6 @@ package crash
 
 import (
 	"fmt"
-	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -26,6 +25,9 @@ func TestOutageOfAllThreeNodes(t *testing.T) {
 	runOutageTest(t, 3, envSeconds(t, "SP_OUTAGE", 20))
 }
 
+// outageTimeouts keeps the default of lost_after, which the outage of "make outage" must exceed.
+const outageTimeouts = "  start_window: 10m\n"
+
 func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	t.Helper()
 	jobs := []*rig.Job{
@@ -35,6 +37,7 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 			Machines:     20,
 			OutputBytes:  300_000,
 			Seconds:      float64(seconds) * 0.6,
+			UntilFile:    "nodes-down",
 			AllowOverlap: true,
 		},
 		{
@@ -42,12 +45,13 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 			Targets:      rig.MachineNames(21, 40),
 			Machines:     20,
 			OutputBytes:  300_000,
-			Seconds:      float64(seconds) * 1.2,
+			Seconds:      float64(seconds) * 1.1,
+			UntilFile:    "nodes-up",
 			AllowOverlap: true,
 		},
 		{Name: "scheduled", Every: 10, Targets: "m1", Machines: 1, OutputBytes: 10, AllowOverlap: true, Grace: 20},
 	}
-	cluster, history := newTestCluster(t, nodeCount, jobs, "")
+	cluster, history := newTestCluster(t, nodeCount, jobs, outageTimeouts)
 	cluster.MachineCount = 40
 	if err := cluster.WriteConfig(); err != nil {
 		t.Fatal(err)
@@ -62,33 +66,33 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 			t.Fatalf("start %s: %q, %v", job.Name, id, err)
 		}
 	}
-	err := rig.WaitFor(t.Context(), time.Minute, "forty starts in the execution logs", func() error {
-		executions, err := rig.ReadExecutions(cluster.ExecutionLogDir())
-		started := 0
-		for key := range executions {
-			if executions[key][0].Start.Job != "scheduled" {
-				started++
-			}
+	for _, job := range jobs[:2] {
+		if err := cluster.WaitForRunning(t.Context(), job.Name, 20, 20); err != nil {
+			t.Fatal(err)
 		}
-		if err == nil && started < 40 {
-			err = fmt.Errorf("%d", started)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
+
 	from := time.Now()
 	for _, n := range cluster.Nodes {
 		if err := n.Stop(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 	}
+	if err := cluster.ReleaseCommands("ends-within"); err != nil {
+		t.Fatal(err)
+	}
 	time.Sleep(time.Duration(seconds) * time.Second)
+	if err := cluster.WaitForRunning(t.Context(), "ends-within", 0, 0); err != nil {
+		t.Fatal(err)
+	}
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	history.RecordNodeOutage(from, time.Now())
+	if err := cluster.ReleaseCommands("goes-on"); err != nil {
+		t.Fatal(err)
+	}
+
 	evidence := drainAndCheck(t, cluster, history, operator)
 	succeeded := 0
 	for _, targets := range evidence.Targets {
@@ -115,7 +119,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	// grant.after is omitted, because there the command may start before the reading goroutine stops the process.
 	points := []string{"grant.before", "journal.before", "journal.after", "exec.before"}
 	jobs := []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true}}
-	cluster, history := newTestCluster(t, 1, jobs, "  lost_after: 21\n")
+	cluster, history := newTestCluster(t, 1, jobs, "  lost_after: 21\n  start_window: 10m\n")
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +127,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	var ids []string
 	for i, point := range points {
-		if err := os.WriteFile(wrapperArmPath(cluster), []byte(point+":stop"), 0o644); err != nil {
+		if err := writeArmFile(wrapperArmPath(cluster), point+":stop"); err != nil {
 			t.Fatal(err)
 		}
 		id, err := operator.StartManualRun(t.Context(), rig.JobManual)
@@ -131,7 +135,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 			t.Fatalf("start: %q, %v", id, err)
 		}
 		ids = append(ids, id)
-		err = rig.WaitFor(t.Context(), 30*time.Second, "the wrapper to stop itself", func() error {
+		err = rig.Await(t.Context(), "the wrapper to stop itself", func() error {
 			if n := len(readHits(wrapperCrashLogPath(cluster))); n <= i {
 				return fmt.Errorf("%d hits", n)
 			}
@@ -147,7 +151,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	}
 	time.Sleep(time.Until(stoppedAt.Add(time.Duration(seconds) * time.Second)))
 	for _, stopped := range readHits(wrapperCrashLogPath(cluster)) {
-		if err := syscall.Kill(stopped.pid, syscall.SIGCONT); err != nil {
+		if err := resumeStopped(t.Context(), stopped.pid); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -155,8 +159,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	for _, id := range ids {
 		waitForTargetState(t, cluster, id, "not-started")
 	}
-	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end",
-		cluster.CheckOnlyNodesRunning); err != nil {
+	if err := rig.Await(t.Context(), "the wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	if executions, err := rig.ReadExecutions(cluster.ExecutionLogDir()); err != nil || len(executions) > 0 {
@@ -167,7 +170,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 // waitForTargetState waits until the run's only target has the wanted state.
 func waitForTargetState(t *testing.T, c *rig.Cluster, id, want string) {
 	t.Helper()
-	err := rig.WaitFor(t.Context(), 40*time.Second, id+" to be "+want, func() error {
+	err := rig.Await(t.Context(), id+" to be "+want, func() error {
 		machines, err := rig.List[rig.Target](t.Context(), c, "/runs/"+id+"/machines")
 		if err == nil && (len(machines) != 1 || machines[0].State != want) {
 			err = fmt.Errorf("machines are %+v", machines)

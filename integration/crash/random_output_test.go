@@ -10,10 +10,23 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
+
+// randomJobYAML defines a job that writes three parts of 300 KB. It ends each of the first two only after a kill.
+const randomJobYAML = `random:
+  schedule: never
+  targets: m2
+  command: |
+    write() { head -c 100000 /dev/urandom | tee -a DIR/source; }
+    for size in 200000 500000; do
+      write; write
+      until [ -e DIR/killed-at-$size ]; do sleep 0.1; done
+      write; sleep 0.8
+    done
+    write; write; write
+`
 
 // TestRandomOutputSurvivesTwoKills kills the node twice while a command writes 900 KB from /dev/urandom to both its
 // output and a file. The output that spctl returns must have the same checksum as the file.
@@ -21,18 +34,16 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	t.Parallel()
 	cluster, history := newTestCluster(t, 1, []*rig.Job{
 		{Name: "tick", Every: 10, Targets: "m1", Machines: 1, OutputBytes: 10, AllowOverlap: true},
-	}, "")
+	}, rig.GenerousTimeouts)
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	source := filepath.Join(cluster.Dir, "source")
-	jobYAML := fmt.Sprintf("random:\n  schedule: '0 0 1 1 *'\n  targets: m2\n"+
-		"  command: 'for i in 1 2 3 4 5 6 7 8 9; do head -c 100000 /dev/urandom | tee -a %s; sleep 0.8; done'\n",
-		source)
+	jobYAML := strings.ReplaceAll(randomJobYAML, "DIR", cluster.Dir)
 	if err := os.WriteFile(filepath.Join(cluster.Dir, "config", "random.yaml"), []byte(jobYAML), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	err := rig.WaitFor(t.Context(), time.Minute, "the job to be active", func() error {
+	err := rig.Await(t.Context(), "the job to be active", func() error {
 		var job struct{}
 		return cluster.Get(t.Context(), "/jobs/random", &job)
 	})
@@ -44,8 +55,8 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	if err != nil || id == "" {
 		t.Fatalf("start: %q, %v", id, err)
 	}
-	for _, written := range []int64{200_000, 600_000} {
-		err := rig.WaitFor(t.Context(), time.Minute, fmt.Sprintf("%d bytes", written), func() error {
+	for _, written := range []int64{200_000, 500_000} {
+		err := rig.Await(t.Context(), fmt.Sprintf("%d bytes", written), func() error {
 			info, err := os.Stat(source)
 			if err == nil && info.Size() < written {
 				err = fmt.Errorf("%d are written", info.Size())
@@ -56,6 +67,9 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := cluster.Nodes[0].Stop(syscall.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(fmt.Sprint(cluster.Dir, "/killed-at-", written), nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if err := cluster.Nodes[0].Start(); err != nil {

@@ -38,7 +38,7 @@ const (
     if: DIR/step.sh if
     command: DIR/step.sh down
     check: DIR/step.sh check
-    timeout: 40s
+    timeout: 10m
 `
 	// stepScript logs its step, and waits while the test holds that step. It only marks its machine as down.
 	stepScript = `#!/bin/sh
@@ -94,7 +94,7 @@ func (ch *chain) addPatchJob(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, 40*time.Second, "the job patch",
+	return rig.Await(ctx, "the job patch",
 		func() error { return ch.cluster.Get(ctx, "/jobs/patch", new(struct{})) })
 }
 
@@ -137,7 +137,7 @@ func (ch *chain) crashDuringReboot(ctx context.Context, testCase Case) error {
 		return err
 	}
 
-	err = rig.WaitFor(ctx, hitTimeout, "the leader to hit the point", func() error {
+	err = rig.Await(ctx, "the leader to hit the point", func() error {
 		switch {
 		case len(readHits(crashLog)) > hitsBefore:
 			return nil
@@ -163,7 +163,7 @@ func (ch *chain) startAndHoldReboot(ctx context.Context, step string) error {
 	if err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, time.Minute, "the step "+step, func() error {
+	return rig.Await(ctx, "the step "+step, func() error {
 		log, err := os.ReadFile(ch.path("steps"))
 		machine, _, hasBegun := strings.Cut(string(log), " ")
 		if !hasBegun {
@@ -205,7 +205,7 @@ func (ch *chain) bootMachines() error {
 // finishAndCheckReboot waits for the newest run to end, and compares it with the log that its commands wrote.
 func (ch *chain) finishAndCheckReboot(ctx context.Context) (violations []string, err error) {
 	var run string
-	err = rig.WaitFor(ctx, 2*time.Minute, "the end of the rollout", func() error {
+	err = rig.Await(ctx, "the end of the rollout", func() error {
 		runs, err := rig.List[rig.Run](ctx, ch.cluster, "/jobs/patch/runs")
 		if len(runs) == 0 || runs[0].Ended == nil {
 			return errors.Join(err, ch.bootMachines(), fmt.Errorf("the job has the runs %+v", runs))

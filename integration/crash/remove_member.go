@@ -57,7 +57,7 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	if err := ch.background.Wait(); err != nil {
 		return err
 	}
-	err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten", func() error {
+	err := rig.Await(ctx, n.Name+" to be forgotten", func() error {
 		return ch.operator.CheckForgotten(ctx, n)
 	})
 	if err != nil {
@@ -70,6 +70,6 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	if err := n.Start(); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, time.Minute, n.Name+" to be a member again",
+	return rig.Await(ctx, n.Name+" to be a member again",
 		func() error { return ch.cluster.CheckHealthy(ctx) })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // runCase arms the case's point, makes a process hit it, restarts or resumes that process, and lets the jobs run for a
@@ -54,16 +55,13 @@ func findPoint(name string) (crashPoint, bool) {
 
 // waitForRecovery waits for a leader, and then for one to two more seconds. It returns an error if any node has exited.
 func (ch *chain) waitForRecovery(ctx context.Context) error {
-	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() error {
-		_, err := ch.cluster.Leader(ctx)
-		return err
-	})
+	_, err := ch.cluster.WaitForLeader(ctx)
 	time.Sleep(time.Second + time.Duration(ch.rand.IntN(1000))*time.Millisecond)
 	return errors.Join(err, ch.cluster.CheckAllAlive())
 }
 
 // crashWrapper makes a wrapper hit the test case's crash point, and returns the number of hits. It writes the point to
-// the file from which wrappers read it, and repeats that until there is a hit or hitTimeout expires.
+// the file from which wrappers read it, and repeats that until there is a hit or await.Limit expires.
 func (ch *chain) crashWrapper(ctx context.Context, testCase Case) (int, error) {
 	countHits := func() (n int) {
 		for _, hit := range readHits(wrapperCrashLogPath(ch.cluster)) {
@@ -74,15 +72,11 @@ func (ch *chain) crashWrapper(ctx context.Context, testCase Case) (int, error) {
 		return n
 	}
 	hitsBefore := countHits()
-	for deadline := time.Now().Add(hitTimeout); countHits() == hitsBefore; {
+	for deadline := time.Now().Add(await.Limit); countHits() == hitsBefore; {
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return 0, ctx.Err()
 		}
-		tmp := wrapperArmPath(ch.cluster) + ".new"
-		if err := os.WriteFile(tmp, []byte(testCase.Point+":"+testCase.Action), 0o644); err != nil {
-			return 0, err
-		}
-		if err := os.Rename(tmp, wrapperArmPath(ch.cluster)); err != nil {
+		if err := writeArmFile(wrapperArmPath(ch.cluster), testCase.Point+":"+testCase.Action); err != nil {
 			return 0, err
 		}
 		for retryAt := time.Now().Add(5 * time.Second); countHits() == hitsBefore && time.Now().Before(retryAt); {
@@ -94,7 +88,7 @@ func (ch *chain) crashWrapper(ctx context.Context, testCase Case) (int, error) {
 	return countHits() - hitsBefore, nil
 }
 
-// crashNode arms nodes repeatedly, until a node hits the point or hitTimeout expires. It then restarts or resumes the
+// crashNode arms nodes repeatedly, until a node hits the point or await.Limit expires. It then restarts or resumes the
 // nodes that hit the point, and returns their number.
 func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (int, error) {
 	setting := testCase.Point + ":" + testCase.Action
@@ -110,7 +104,7 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		}
 		return nodes
 	}
-	for deadline := time.Now().Add(hitTimeout); len(hitNodes()) == 0 && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(await.Limit); len(hitNodes()) == 0 && time.Now().Before(deadline); {
 		if err := ch.armAndTrigger(ctx, p, setting, hitNodes); err != nil {
 			return 0, err
 		}
@@ -121,8 +115,7 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		// are restarted.
 		for _, n := range ch.cluster.Nodes {
 			if n.Alive() && len(readHits(nodeCrashLogPath(n))) == hitsBefore[n] {
-				// ESRCH means that the node has just hit the point and died.
-				if err := armNode(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) {
+				if err := armNode(n, ""); err != nil {
 					return 0, err
 				}
 			}
@@ -130,7 +123,7 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		time.Sleep(200 * time.Millisecond) // other nodes may be about to hit the point too
 	}
 
-	// A busy node may still hit the point before it notices that it was disarmed.
+	// A busy node may log its hit long after it has passed the point.
 	hits := 0
 	for nodes := hitNodes(); len(nodes) > 0; nodes = hitNodes() {
 		hits += len(nodes)
@@ -156,27 +149,22 @@ func (ch *chain) restartOrResume(ctx context.Context, nodes []*rig.Node, action 
 			if err := armNode(n, ""); err != nil {
 				return err
 			}
-			if err := n.Signal(syscall.SIGCONT); err != nil {
+			if err := resumeStopped(ctx, n.Pid()); err != nil {
 				return err
 			}
 		}
 	} else {
 		time.Sleep(time.Duration(ch.rand.IntN(1000)) * time.Millisecond)
 		for _, n := range nodes {
-			select {
-			case <-n.Exited:
-			case <-time.After(10 * time.Second):
-				return fmt.Errorf("%s was to be killed and lives", n.Name)
+			if err := n.WaitForExit(); err != nil {
+				return err
 			}
 			if err := n.Start(); err != nil {
 				return err
 			}
 		}
 	}
-	err := rig.WaitFor(ctx, 40*time.Second, "a leader after "+action, func() error {
-		_, err := ch.cluster.Leader(ctx)
-		return err
-	})
+	_, err := ch.cluster.WaitForLeader(ctx)
 	ch.history.RecordNodeOutage(from, time.Now())
 	return err
 }
@@ -227,7 +215,7 @@ func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string
 	case byRetention:
 		return ch.setOutputTotal(reducedOutputTotal)
 	case bySilentWrapper:
-		return os.WriteFile(wrapperArmPath(ch.cluster), []byte("claim.before:kill"), 0o644)
+		return writeArmFile(wrapperArmPath(ch.cluster), "claim.before:kill")
 	case byMaintenance:
 		go func() {
 			// Pause the operator's own actions, which could otherwise end this window or have theirs ended.
@@ -253,11 +241,7 @@ func (ch *chain) chooseNodesToArm(ctx context.Context, p crashPoint) ([]*rig.Nod
 	if len(ch.cluster.Nodes) == 1 {
 		return ch.cluster.Nodes, nil
 	}
-	var leader *rig.Node
-	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() (err error) {
-		leader, err = ch.cluster.Leader(ctx)
-		return err
-	})
+	leader, err := ch.cluster.WaitForLeader(ctx)
 	if err != nil || !p.isReachedByFollowers() {
 		return []*rig.Node{leader}, err
 	}

@@ -3,13 +3,16 @@
 package crash
 
 import (
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // TestRecoverSurvivorWithMissingOutput destroys two of three nodes with their data, and deletes an output segment from
@@ -18,7 +21,7 @@ import (
 func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	cluster, err := newCrashCluster(newTestDir(t), mustBuild(t), 3, outputLossWorkload(), timingConfig)
+	cluster, err := newCrashCluster(newTestDir(t), mustBuild(t), 3, outputLossWorkload(), rig.GenerousTimeouts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,11 +33,7 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	ch.history.JobsActiveAt = time.Now()
-	var segments []string
-	err = rig.WaitFor(ctx, time.Minute, "two segments that snapshots name", func() (err error) {
-		segments, err = ch.pickOldSegments()
-		return err
-	})
+	segments, err := ch.pickOldSegments(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +58,15 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 	if err := ch.waitForReadableOutput(ctx); err != nil {
 		t.Error(err)
 	}
-	time.Sleep(2 * time.Second) // let the jobs run again
+	recoveredAt := time.Now()
+	await.NoError(t, "a run after the recovery", func() error {
+		runs, err := rig.List[rig.Run](ctx, cluster, "/jobs/"+jobTick+"/runs")
+		isNewSuccess := func(run rig.Run) bool { return run.State == "ok" && run.Claimed.After(recoveredAt) }
+		if !slices.ContainsFunc(runs, isNewSuccess) {
+			return errors.Join(err, errors.New("none is ok"))
+		}
+		return nil
+	})
 	violations, err := ch.drainAndCheck(ctx, nil)
 	if err != nil {
 		t.Fatalf("%v%s", err, cluster.LogTails())

@@ -13,11 +13,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -99,11 +101,10 @@ func drainAndCheck(t *testing.T, cluster *rig.Cluster, history *rig.History, ope
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cluster.WaitIdle(t.Context(), 2*time.Minute); err != nil {
+	if err := cluster.WaitIdle(t.Context(), await.Limit); err != nil {
 		t.Fatal(err)
 	}
-	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end",
-		cluster.CheckOnlyNodesRunning); err != nil {
+	if err := rig.Await(t.Context(), "commands and wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	evidence, err := collectEvidence(t.Context(), cluster, history, finalWindow)
@@ -122,7 +123,7 @@ func drainAndCheck(t *testing.T, cluster *rig.Cluster, history *rig.History, ope
 func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	t.Parallel()
 	testenv.RequireProgram(t, "strace")
-	cluster, history := newTestCluster(t, 1, traceJobs(), "")
+	cluster, history := newTestCluster(t, 1, traceJobs(), rig.GenerousTimeouts)
 	trace := filepath.Join(cluster.Dir, "trace")
 	cluster.Env = []string{"SP_CRASHMARKS=1"}
 	node := cluster.Nodes[0]
@@ -134,7 +135,7 @@ func TestSyncBetweenClaimAndGrant(t *testing.T) {
 		t.Fatal(err)
 	}
 	history.JobsActiveAt = time.Now()
-	err := rig.WaitFor(t.Context(), 5*time.Minute, "five grants", func() error {
+	err := rig.Await(t.Context(), "five grants", func() error {
 		granted := make(map[string]bool)
 		for _, event := range readTrace(t, trace) {
 			if claim, ok := strings.CutPrefix(event.text, "grant "); ok {
@@ -204,7 +205,7 @@ func assertGrantsFollowSyncs(t *testing.T, trace []traceEvent) {
 func TestFailedSyncStopsNode(t *testing.T) {
 	t.Parallel()
 	testenv.RequireProgram(t, "strace")
-	cluster, history := newTestCluster(t, 1, traceJobs(), "")
+	cluster, history := newTestCluster(t, 1, traceJobs(), rig.GenerousTimeouts)
 	cluster.Env = []string{"SP_CRASHMARKS=1"}
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
@@ -212,15 +213,19 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	history.JobsActiveAt = time.Now()
 	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
 	requestsDone := make(chan struct{})
+	var acknowledged atomic.Int32
 	go func() {
 		defer close(requestsDone)
 		for ctx.Err() == nil {
 			// Requests fail once the node has exited. The history records those that were acknowledged.
-			_, _ = operator.StartManualRun(ctx, rig.JobManual)
+			if id, _ := operator.StartManualRun(ctx, rig.JobManual); id != "" {
+				acknowledged.Add(1)
+			}
 		}
 	}()
-	time.Sleep(3 * time.Second) // so that some requests are acknowledged and others in flight
+	await.True(t, "ten acknowledged starts", func() bool { return acknowledged.Load() >= 10 })
 	node := cluster.Nodes[0]
 	trace := filepath.Join(cluster.Dir, "trace")
 	from := time.Now()
@@ -230,10 +235,8 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	if err := strace.Start(); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case <-node.Exited:
-	case <-time.After(30 * time.Second):
-		t.Error("the node is still running after 30 s of failing syncs")
+	if err := node.WaitForExit(); err != nil {
+		t.Error(err)
 		_ = node.Stop(syscall.SIGKILL)
 	}
 	// strace also traces the wrappers that the node started. They outlive the node, so strace does not exit by itself.
@@ -250,9 +253,6 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	}
 	history.RecordNodeOutage(from, time.Now())
 	drainAndCheck(t, cluster, history, operator)
-	if len(history.StartedRuns) == 0 {
-		t.Error("no run was acknowledged")
-	}
 }
 
 // assertNothingAckedAfterFailure checks that after the first failed sync, no new proposal succeeded and no log entry

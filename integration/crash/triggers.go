@@ -33,7 +33,7 @@ func (ch *chain) resetOutputTotal(ctx context.Context) error {
 	if err := ch.setOutputTotal(0); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, 40*time.Second, "all output to be kept", func() error {
+	return rig.Await(ctx, "all output to be kept", func() error {
 		var job struct {
 			OutputLimit int `json:"output_limit"`
 		}
@@ -65,7 +65,7 @@ func (ch *chain) writeBulkOutput(ctx context.Context) error {
 		ids = append(ids, id)
 	}
 	for _, id := range ids {
-		err := rig.WaitFor(ctx, 30*time.Second, "the end of "+id, func() error {
+		err := rig.Await(ctx, "the end of "+id, func() error {
 			var run rig.Run
 			if err := ch.cluster.Get(ctx, "/runs/"+id, &run); err != nil {
 				return err
@@ -94,7 +94,7 @@ func (ch *chain) skewClocks(ctx context.Context, p crashPoint, setting string) e
 	from := time.Now()
 	err := ch.setClockOffset(ahead, "")
 	if err == nil {
-		err = rig.WaitFor(ctx, 40*time.Second, "a tick of the future to be claimed",
+		err = rig.Await(ctx, "a tick of the future to be claimed",
 			func() error { return ch.checkClaimedAfter(ctx, time.Now().Add(ahead-5*time.Second)) })
 	}
 	if err == nil && !isSingleNode {

@@ -123,7 +123,8 @@ func defaultWorkload(rng *rand.Rand) []*rig.Job {
 		{Name: "spread", Every: 12, Targets: "m1,m2,m3", Machines: 3, OutputBytes: 40, Splay: 6},
 		{Name: "hold", Every: 10, Targets: "m3", Machines: 1, OutputBytes: 50, Seconds: 8, Lockfile: "shared.lock"},
 		{Name: "want", Every: 10, Targets: "m3", Machines: 1, OutputBytes: 50, Seconds: 8, Lockfile: "shared.lock"},
-		{Name: "nobody", Every: 4, TargetType: "glob", Targets: "elsewhere*", AllowOverlap: true},
+		// This job starts no process. Its runs show the checker how late the leader was in each second.
+		{Name: "nobody", Every: 1, TargetType: "glob", Targets: "elsewhere*", AllowOverlap: true},
 		{
 			Name:         "late",
 			Every:        15,

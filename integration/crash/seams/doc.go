@@ -18,7 +18,7 @@
 // One point is armed at a time, in the format of package point. These environment variables control it:
 //
 //   - SP_CRASHPOINT is the point that is armed at startup.
-//   - SP_CRASHARM names a file with a new setting. After a SIGUSR1, the node reads it at the next point.
+//   - SP_CRASHARM names a file with a new setting. The node takes the file at its next point.
 //   - SP_CRASHLOG names a file to which the node appends "name n action pid" just before it acts.
 //   - SP_CRASHMARKS makes every point write a marker to an invalid file descriptor, which only strace shows.
 //

@@ -5,7 +5,6 @@ package seams
 import (
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
 	"sync"
 	"syscall"
@@ -24,7 +23,6 @@ const replyDelay = 2 * time.Millisecond
 type injector struct {
 	logPath, armPath string
 	writeMarkers     bool
-	rearm            chan os.Signal
 
 	mu           sync.Mutex // guards the fields below
 	point        point.Point
@@ -36,10 +34,9 @@ func newInjector(getenv func(string) string) (*injector, error) {
 		logPath:      getenv("SP_CRASHLOG"),
 		armPath:      getenv("SP_CRASHARM"),
 		writeMarkers: getenv("SP_CRASHMARKS") != "",
-		rearm:        make(chan os.Signal, 1),
 	}
 	if inj.armPath != "" {
-		signal.Notify(inj.rearm, syscall.SIGUSR1)
+		_ = os.Remove(inj.armPath) // an earlier process may have left it
 	}
 	var err error
 	inj.point, err = point.Parse(getenv("SP_CRASHPOINT"))
@@ -52,11 +49,7 @@ func (inj *injector) hit(name string) {
 		inj.writeMarker(name)
 	}
 	inj.mu.Lock()
-	select {
-	case <-inj.rearm:
-		inj.reloadPoint()
-	default:
-	}
+	inj.takeArmFile()
 	if !inj.point.Hit(name) {
 		inj.mu.Unlock()
 		return
@@ -70,10 +63,14 @@ func (inj *injector) hit(name string) {
 	}
 }
 
-// reloadPoint reads a new crash point from the file at inj.armPath. Errors are only printed, because the test notices
-// anyway that the point is never hit. The caller must hold inj.mu.
-func (inj *injector) reloadPoint() {
-	b, err := os.ReadFile(inj.armPath)
+// takeArmFile reads a new crash point from the file at inj.armPath, if that exists. Errors are only printed, because
+// the test notices anyway that the point is never hit. The caller must hold inj.mu.
+func (inj *injector) takeArmFile() {
+	taken := inj.armPath + ".taken"
+	if os.Rename(inj.armPath, taken) != nil {
+		return
+	}
+	b, err := os.ReadFile(taken)
 	if err == nil {
 		inj.point, err = point.Parse(strings.TrimSpace(string(b)))
 	}
