@@ -81,31 +81,31 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 	if err := h.WriteConfig(); err != nil {
 		return err
 	}
-	if result.onLeader {
+	isEditActive, err := t.waitForEditOutcome(ctx, h)
+	if err != nil {
+		return err
+	}
+	term, err := t.cluster.Term(ctx)
+	if err != nil {
+		return err
+	}
+	if isEditActive != result.onLeader && term == result.term {
+		result.addViolation("without an election, the edit of the %s is active: %t", result.victimRole(), isEditActive)
+	}
+	if isEditActive {
 		activeVersion = t.cluster.EditVersion
-		if err := t.waitForActiveVersion(ctx, activeVersion); err != nil {
-			return err
-		}
 		if err := t.stopNode(result, h, syscall.SIGKILL); err != nil {
 			return err
 		}
-	} else {
-		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ",
-			func() error {
-				return h.CheckStatusContains(ctx, "this node's files differ from the active configuration")
-			})
-		if err == nil {
-			err = t.cluster.TransferLeadership(ctx, h.Node)
-		}
-		if err != nil {
-			return err
-		}
+	}
+	if err := t.waitForDivergedLeader(ctx, h); err != nil {
+		result.addViolation("%v", err)
 	}
 	duration := max(result.duration, minDivergedLeadTime)
 	if err := t.checkVersionStaysActive(ctx, result, activeVersion, duration); err != nil {
 		return err
 	}
-	if result.onLeader {
+	if isEditActive {
 		if err := h.Start(); err != nil {
 			return err
 		}
@@ -116,26 +116,45 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 	return t.waitForActiveVersion(ctx, t.cluster.EditVersion)
 }
 
+// waitForEditOutcome waits until the node's edit is active, or the node reports that its files differ. An election may
+// have changed its role since it was chosen.
+func (t *stressTest) waitForEditOutcome(ctx context.Context, h *host) (isActive bool, err error) {
+	err = rig.Await(ctx, h.Name+" to read its files", func() error {
+		isActive = t.cluster.CheckActiveVersion(ctx, jobEdited, t.cluster.EditVersion) == nil
+		if isActive {
+			return nil
+		}
+		return h.CheckStatusContains(ctx, "files differ from")
+	})
+	return isActive, err
+}
+
 func (t *stressTest) waitForActiveVersion(ctx context.Context, version int) error {
-	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", version),
+	return rig.Await(ctx, fmt.Sprintf("edition %d to be active", version),
 		func() error { return t.cluster.CheckActiveVersion(ctx, jobEdited, version) })
 }
 
-// checkVersionStaysActive checks that the given version of the configuration stays active for the given duration. It
-// first waits until the leader reports that its own files differ from the active configuration.
-func (t *stressTest) checkVersionStaysActive(
-	ctx context.Context, result *faultResult, version int, duration time.Duration,
-) error {
-	err := rig.WaitFor(ctx, 40*time.Second, "a leader that says how its files differ", func() error {
+// waitForDivergedLeader waits until the leader reports that its own files differ from the active configuration. If h is
+// running, it makes that node the leader.
+func (t *stressTest) waitForDivergedLeader(ctx context.Context, h *host) error {
+	return rig.Await(ctx, "a leader that says how its files differ", func() error {
+		if h.Alive() {
+			if err := t.cluster.TransferLeadership(ctx, h.Node); err != nil {
+				return err
+			}
+		}
 		leader, err := t.cluster.Leader(ctx)
 		if err != nil {
 			return err
 		}
 		return leader.CheckStatusContains(ctx, "this node is now the leader, and its files differ")
 	})
-	if err != nil {
-		result.addViolation("%v", err)
-	}
+}
+
+// checkVersionStaysActive checks that the given version of the configuration stays active for the given duration.
+func (t *stressTest) checkVersionStaysActive(
+	ctx context.Context, result *faultResult, version int, duration time.Duration,
+) error {
 	deadline := time.Now().Add(duration)
 	for ; time.Now().Before(deadline) && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		if err := t.cluster.CheckActiveVersion(ctx, jobEdited, version); errors.Is(err, rig.ErrWrongDefinition) {

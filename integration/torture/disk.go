@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/hosts"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // disk is a file system on a loop device.
@@ -96,11 +97,11 @@ func (d *disk) fill() error {
 // removeBallast frees the disk space that fill allocated, by deleting the file that occupies it.
 func (d *disk) removeBallast() error { return os.Remove(d.ballastPath()) }
 
-// unmount thaws and unmounts the disk, which no process may be using anymore. It retries for a few seconds, because
+// unmount thaws and unmounts the disk, which no process may be using anymore. It retries, because
 // processes that were just killed may still have files open.
 func (d *disk) unmount() {
 	d.thaw()
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(await.Limit)
 	for d.mounted && time.Now().Before(deadline) {
 		d.mounted = hosts.Run("umount "+d.dir) != nil
 		time.Sleep(20 * time.Millisecond)

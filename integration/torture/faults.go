@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,11 +17,13 @@ import (
 type faultResult struct {
 	fault
 	node         string
+	term         uint64 // Raft's term before the victim was chosen
 	injected     bool
 	from, to     time.Time     // from the injection until all three nodes were healthy again
 	longestPause time.Duration // longest interval in which no command started
 	endedInPause int           // number of long runs that ended during longestPause
 	nodeExited   bool          // whether the node exited, by itself or because of a signal
+	mayExit      bool          // whether the fault allows the node to exit by itself
 	violations   []string
 }
 
@@ -31,8 +34,13 @@ type host struct {
 	disk *disk
 }
 
-// exitTimeout is how long a node may take to exit, by itself or after a signal.
-const exitTimeout = 20 * time.Second
+const (
+	// exitTimeout is how long a node may take to exit on an idle host, by itself or after a signal.
+	exitTimeout = 20 * time.Second
+	// watchdogTimeout is the shortest freeze that a node may take for a hung disk. Its watchdog counts ten ticks, a
+	// second apart.
+	watchdogTimeout = 9 * time.Second
+)
 
 // injectFault injects a fault and then reverts it. It returns an error only if either step fails. Wrong behavior of a
 // node is recorded as a violation instead.
@@ -54,8 +62,10 @@ func (t *stressTest) injectFault(ctx context.Context, result *faultResult, h *ho
 		}
 		t.waitOutFault(ctx, result)
 		return h.net.heal()
-	case faultShortFreeze, faultLongFreeze:
+	case faultShortFreeze:
 		return t.freezeDisk(ctx, result, h)
+	case faultLongFreeze:
+		return t.freezeDiskUntilStall(ctx, result, h)
 	case faultDiskFull:
 		return t.fillDisk(ctx, result, h)
 	case faultSyncError:
@@ -93,7 +103,12 @@ func (t *stressTest) restartNode(ctx context.Context, result *faultResult, h *ho
 // stopNode sends sig to a node and waits for it to exit. It records a violation if the node does not exit in time, or
 // exits with an error after SIGTERM.
 func (t *stressTest) stopNode(result *faultResult, h *host, sig syscall.Signal) error {
-	if err := h.Stop(sig); err != nil {
+	start := time.Now()
+	err := h.Stop(sig)
+	if elapsed := time.Since(start); err == nil && elapsed > t.opts.timeLimit(exitTimeout) {
+		err = fmt.Errorf("%s needed %s to exit", h.Name, elapsed)
+	}
+	if err != nil {
 		result.addViolation("%v", err)
 		if err := h.Stop(syscall.SIGKILL); err != nil {
 			return err
@@ -106,8 +121,8 @@ func (t *stressTest) stopNode(result *faultResult, h *host, sig syscall.Signal) 
 	return nil
 }
 
-// freezeDisk freezes the node's disk. If the freeze outlasts the watchdog's timeout, the node must exit. A node that is
-// blocked in a write can exit only after the disk has thawed.
+// freezeDisk freezes the node's disk for less than the watchdog's timeout. The node must survive, unless a slow host
+// prolongs the freeze.
 func (t *stressTest) freezeDisk(ctx context.Context, result *faultResult, h *host) error {
 	if err := h.disk.freeze(result.duration); err != nil {
 		return err
@@ -116,16 +131,36 @@ func (t *stressTest) freezeDisk(ctx context.Context, result *faultResult, h *hos
 	case <-h.disk.thawed:
 	case <-ctx.Done():
 		h.disk.thaw()
+	}
+	result.mayExit = time.Since(result.from) >= watchdogTimeout
+	return ctx.Err()
+}
+
+// freezeDiskUntilStall freezes the node's disk until its watchdog reports that. The node must then exit. If it is
+// blocked in a write, it can do so only after the disk has thawed.
+func (t *stressTest) freezeDiskUntilStall(ctx context.Context, result *faultResult, h *host) error {
+	logStart := len(h.Log())
+	limit := t.opts.timeLimit(result.duration)
+	if err := h.disk.freeze(limit); err != nil {
+		return err
+	}
+	err := rig.WaitFor(ctx, limit, "the watchdog", func() error {
+		if !strings.Contains(h.Log()[logStart:], "node stalled") {
+			return fmt.Errorf("%s has logged no stall", h.Name)
+		}
+		return nil
+	})
+	h.disk.thaw()
+	if err != nil {
+		result.addViolation("%v", err)
 		return ctx.Err()
 	}
-	if result.kind == faultLongFreeze {
-		return restartIfExited(result, h, exitTimeout, true)
-	}
-	return nil
+	return restartIfExited(result, h, t.opts.timeLimit(exitTimeout), true)
 }
 
 // fillDisk fills the node's disk and frees it again. The node may either survive or exit.
 func (t *stressTest) fillDisk(ctx context.Context, result *faultResult, h *host) error {
+	result.mayExit = true
 	if err := h.disk.fill(); err != nil {
 		return err
 	}
@@ -147,7 +182,7 @@ func (t *stressTest) failSyncs(ctx context.Context, result *faultResult, h *host
 	if err := strace.Start(); err != nil {
 		return err
 	}
-	err := restartIfExited(result, h, exitTimeout, true)
+	err := restartIfExited(result, h, t.opts.timeLimit(exitTimeout), true)
 	_ = strace.Process.Signal(syscall.SIGTERM)
 	_ = strace.Wait() // strace exits when the traced process does
 	return errors.Join(err, ctx.Err())

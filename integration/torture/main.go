@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // options holds the command-line flags.
@@ -24,12 +25,21 @@ type options struct {
 	seed          uint64
 	jobsPerSecond int
 	dir           string
+	isHostBusy    bool
 	isInner       bool
 }
 
 // repeatCommand returns the make command that repeats this stress test.
 func (o options) repeatCommand() string {
 	return fmt.Sprintf("make torture SECONDS=%d SEED=%d JOBS=%d", o.seconds, o.seed, o.jobsPerSecond)
+}
+
+// timeLimit returns how long the nodes may take for something that they must do within limit on an idle host.
+func (o options) timeLimit(limit time.Duration) time.Duration {
+	if o.isHostBusy {
+		return await.Limit
+	}
+	return limit
 }
 
 func main() { os.Exit(run()) }
@@ -44,6 +54,7 @@ func run() int {
 		"jobs that are due every second (0: sixty, or what this host can carry now)")
 	flags.StringVar(&opts.dir, "dir", "",
 		"where data goes (default: a temporary directory; short, since it holds unix sockets)")
+	flags.BoolVar(&opts.isHostBusy, "busy-host", false, "check what the nodes do, but not how fast")
 	flags.BoolVar(&opts.isInner, "inner", false, "for this program's own use")
 	if err := flags.Parse(os.Args[1:]); err != nil {
 		return 2

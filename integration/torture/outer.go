@@ -58,7 +58,8 @@ func runOuter(ctx context.Context, opts options) error {
 		return err
 	}
 	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds),
-		"-seed", fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobsPerSecond))
+		"-seed", fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobsPerSecond),
+		fmt.Sprint("-busy-host=", opts.isHostBusy))
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	// Go makes all mounts private when it unshares the mount namespace.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -32,7 +33,11 @@ type stressTest struct {
 
 // newStressTest creates the cluster's files. It does not start any process.
 func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
-	cluster, err := rig.NewCluster(opts.dir, bin, 3, workload(opts.jobsPerSecond), "")
+	settings := ""
+	if opts.isHostBusy {
+		settings = rig.GenerousTimeouts
+	}
+	cluster, err := rig.NewCluster(opts.dir, bin, 3, workload(opts.jobsPerSecond), settings)
 	if err != nil {
 		return nil, err
 	}
@@ -138,11 +143,15 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 			return err
 		}
 	}
+	var err error
+	if result.term, err = t.cluster.Term(ctx); err != nil {
+		return err
+	}
 	h, err := t.chooseVictim(ctx, result.fault)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(t.releaseFilePath(), nil, 0o644); err != nil {
+	if err := t.cluster.ReleaseCommands(jobWait); err != nil {
 		return err
 	}
 	result.node = h.Name
@@ -150,22 +159,22 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	if err := t.injectFault(ctx, result, h); err != nil {
 		return err
 	}
-	err = rig.WaitFor(ctx, time.Minute, "three working nodes", func() error { return t.checkRecovered(ctx, result) })
+	err = rig.WaitFor(ctx, t.opts.timeLimit(time.Minute), "three working nodes",
+		func() error { return t.checkRecovered(ctx, result) })
 	result.to = time.Now()
 	t.history.RecordNodeOutage(result.from, result.to)
 	return err
 }
 
 // checkRecovered restarts any node that has exited, and returns an error unless the cluster is healthy. It records each
-// exit as a violation, except for a node whose disk the fault filled. That node is allowed to exit, even some time
-// later.
+// exit as a violation, unless the fault allows its victim to exit, which can happen some time later.
 func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) error {
 	for _, h := range t.hosts {
 		if h.Alive() {
 			continue
 		}
 		result.nodeExited = true
-		if h.Name != result.node || result.kind != faultDiskFull {
+		if h.Name != result.node || !result.mayExit {
 			result.addViolation("%s ended by itself: %s", h.Name, h.Proc.ProcessState)
 		}
 		if err := h.Start(); err != nil {
@@ -177,7 +186,7 @@ func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) er
 
 // startLongRuns starts longRunCount runs of jobWait, and waits until their commands are running.
 func (t *stressTest) startLongRuns(ctx context.Context) error {
-	if err := os.Remove(t.releaseFilePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(t.cluster.Dir, releaseFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for range longRunCount {
@@ -185,25 +194,12 @@ func (t *stressTest) startLongRuns(ctx context.Context) error {
 			return fmt.Errorf("start a long run: %w", err)
 		}
 	}
-	return rig.WaitFor(ctx, time.Minute, "long runs", func() error {
-		n, err := t.cluster.CountRunning(jobWait)
-		if err == nil && n < longRunCount {
-			err = fmt.Errorf("%d of %d", n, longRunCount)
-		}
-		return err
-	})
+	return t.cluster.WaitForRunning(ctx, jobWait, longRunCount, math.MaxInt)
 }
-
-// releaseFilePath returns the path of the file that the commands of jobWait wait for before they end.
-func (t *stressTest) releaseFilePath() string { return filepath.Join(t.cluster.Dir, releaseFile) }
 
 // chooseVictim returns the leader or the follower into which f is to be injected.
 func (t *stressTest) chooseVictim(ctx context.Context, f fault) (*host, error) {
-	var leader *rig.Node
-	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() (err error) {
-		leader, err = t.cluster.Leader(ctx)
-		return err
-	})
+	leader, err := t.cluster.WaitForLeader(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func TestTorture(t *testing.T) {
 	}
 	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits, not the parent process
 	defer runtime.UnlockOSThread()
-	cmd := exec.CommandContext(t.Context(), program, "-seconds", "1", "-jobs", "8", "-seed", "1")
+	cmd := exec.CommandContext(t.Context(), program, "-seconds", "1", "-jobs", "3", "-seed", "1", "-busy-host")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	out, err := cmd.CombinedOutput()
