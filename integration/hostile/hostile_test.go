@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 
 	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/wrapper" // for the same reason as app
 )
 
@@ -26,9 +28,10 @@ const (
 	diskSize       = 256 << 20        // bytes per node
 	outputLimit    = 64 << 10         // the output_limit setting, in bytes
 	numHostileRuns = 4                // concurrent runs on the hostile machine
+	minMessages    = 10_000           // fewer would be no flood
 )
 
-// floodDuration returns how long the hostile machine sends. It is SP_HOSTILE seconds, or 5 seconds by default.
+// floodDuration returns how long the hostile machine sends, at least: SP_HOSTILE seconds, or 5 seconds by default.
 func floodDuration() time.Duration {
 	if seconds, err := strconv.Atoi(os.Getenv("SP_HOSTILE")); err == nil {
 		return time.Duration(seconds) * time.Second
@@ -51,7 +54,7 @@ func TestFloodDoesNotAffectOtherMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v",
-		"-test.timeout="+(floodDuration()+3*time.Minute).String())
+		"-test.timeout="+(floodDuration()+3*await.Limit).String())
 	cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if os.Geteuid() != 0 {
@@ -89,7 +92,7 @@ func startCluster(t *testing.T, dir string) *rig.Cluster {
 		{Name: "bad", Targets: "m1", Machines: 2, AllowOverlap: true},
 	}
 	settings := fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit)
-	cluster, err := rig.NewCluster(dir, bin, 3, jobs, settings)
+	cluster, err := rig.NewCluster(dir, bin, 3, jobs, settings+rig.GenerousTimeouts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,12 +144,19 @@ func runFloodTest(t *testing.T, dir string) {
 	wrappers := startHostileRuns(t, cluster)
 	sizesBefore := outputSizes(t, cluster)
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(t.Context(), floodDuration())
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var group sync.WaitGroup
 	for _, wrapper := range wrappers {
 		group.Go(func() { wrapper.flood(ctx) })
 	}
+	time.Sleep(floodDuration())
+	await.True(t, "enough messages", func() bool {
+		return !slices.ContainsFunc(wrappers, func(w *hostileWrapper) bool {
+			return w.messagesSent.Load() < minMessages/numHostileRuns
+		})
+	})
+	cancel()
 	group.Wait()
 	end := time.Now()
 	var messages, bytes, connections int64
@@ -157,15 +167,13 @@ func runFloodTest(t *testing.T, dir string) {
 	}
 	t.Logf("%d runs sent %d messages, %d MiB, on %d connections in %s",
 		numHostileRuns, messages, bytes>>20, connections, end.Sub(start).Round(time.Millisecond))
-	if messages < 10_000 {
-		t.Error("fewer than 10,000 messages were sent, too few for a flood")
-	}
 	assertTicksSucceeded(t, cluster, start, end)
 	// docs/limits.md allows three times output_limit, in 1,500 chunks plus 20 per second. Each chunk takes another 45
 	// bytes.
+	sizes := outputSizes(t, cluster)
 	seconds := int64(time.Since(start)/time.Second) + 1
 	maxGrowth := numHostileRuns * (3*outputLimit + 45*(1500+20*seconds))
-	for name, size := range outputSizes(t, cluster) {
+	for name, size := range sizes {
 		growth := size - sizesBefore[name]
 		t.Logf("%s: its output takes %d KiB of at most %d", name, growth>>10, maxGrowth>>10)
 		if growth > maxGrowth+seconds*1000 { // allow for the other machine's output
@@ -189,26 +197,23 @@ func startHostileRuns(t *testing.T, cluster *rig.Cluster) (wrappers []*hostileWr
 			t.Fatalf("start %q: %v", id, err)
 		}
 	}
-	var lines []string
-	err := rig.WaitFor(t.Context(), 20*time.Second, "launches", func() error {
+	byLaunch := map[string]*hostileWrapper{} // a new leader sends a launch again
+	await.NoError(t, "the launches", func() error {
 		text, err := os.ReadFile(cluster.Dir + "/launches")
-		lines = strings.Split(strings.TrimSpace(string(text)), "\n")
-		if err == nil && len(lines) < numHostileRuns {
-			err = fmt.Errorf("%d of %d", len(lines), numHostileRuns)
+		for line := range strings.Lines(string(text)) {
+			wrapper, err := newHostileWrapper(line)
+			if err != nil {
+				return err
+			}
+			byLaunch[wrapper.launchID] = wrapper
+		}
+		if err == nil && len(byLaunch) < numHostileRuns {
+			err = fmt.Errorf("%d of %d", len(byLaunch), numHostileRuns)
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range lines[:numHostileRuns] {
-		wrapper, err := newHostileWrapper(line)
-		if err == nil {
-			err = wrapper.acquireGrant(t.Context())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, wrapper := range byLaunch {
+		await.NoError(t, "a grant", func() error { return wrapper.acquireGrant(await.Context(t)) })
 		wrappers = append(wrappers, wrapper)
 	}
 	return wrappers
@@ -217,7 +222,11 @@ func startHostileRuns(t *testing.T, cluster *rig.Cluster) (wrappers []*hostileWr
 // assertTicksSucceeded checks that the other machine had a successful run for every second between from and to.
 func assertTicksSucceeded(t *testing.T, cluster *rig.Cluster, from, to time.Time) {
 	var maxDelay time.Duration
-	err := rig.WaitFor(t.Context(), 30*time.Second, "the other machine's runs", func() error {
+	limit := await.Limit
+	if os.Getenv("SP_HOSTILE") != "" { // "make hostile" has an idle host
+		limit = 30 * time.Second
+	}
+	err := rig.WaitFor(t.Context(), limit, "the other machine's runs", func() error {
 		runs, err := rig.List[rig.Run](t.Context(), cluster, "/runs")
 		if err != nil {
 			return err
@@ -253,11 +262,10 @@ func outputSizes(t *testing.T, cluster *rig.Cluster) map[string]int64 {
 			if err != nil || d.IsDir() {
 				return err
 			}
-			info, err := d.Info()
-			if err == nil {
+			if info, err := d.Info(); err == nil { // the node may have deleted the file
 				sizes[node.Name] += info.Size()
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			t.Fatal(err)

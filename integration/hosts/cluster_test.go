@@ -19,6 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	_ "github.com/syscollective/saltpeter/wrapper" // for the same reason as app
 )
@@ -26,10 +27,10 @@ import (
 // buildOnce builds the programs on its first call, and returns the same binaries to all tests.
 var buildOnce func() (rig.Binaries, error)
 
-// TestMain runs four tests in parallel regardless of the number of cores, because they spend most of their time
+// TestMain runs all tests in parallel regardless of the number of cores, because they spend most of their time
 // waiting.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil {
+	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
 	dir, err := os.MkdirTemp("", "sp-hosts-bin.")
@@ -68,7 +69,11 @@ func newTestCluster(t *testing.T, jobs []*rig.Job) *testCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rigCluster, err := rig.NewCluster(dir, bin, 3, jobs, "")
+	settings := rig.GenerousTimeouts
+	if hasIdleHost() {
+		settings = ""
+	}
+	rigCluster, err := rig.NewCluster(dir, bin, 3, jobs, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,11 +140,21 @@ func (c *testCluster) stopNodes(sig syscall.Signal, nodes ...*rig.Node) {
 	}
 }
 
-// waitFor calls check until it succeeds, and returns how long that took. It waits up to a minute, because everything is
-// slow on a busy host.
+// hasIdleHost reports whether a long make target runs the tests. Only then do they check how fast the nodes are.
+func hasIdleHost() bool { return longTestsEnabled() || os.Getenv("SP_SITES") != "" }
+
+// timeLimit returns how long the nodes may take for something that they must do within limit on an idle host.
+func timeLimit(limit time.Duration) time.Duration {
+	if hasIdleHost() {
+		return limit
+	}
+	return await.Limit
+}
+
+// waitFor calls check until it succeeds, and returns how long that took.
 func (c *testCluster) waitFor(description string, check func(ctx context.Context) error) (elapsed time.Duration) {
 	c.t.Helper()
-	return c.waitAtMost(time.Minute, description, check)
+	return c.waitAtMost(timeLimit(time.Minute), description, check)
 }
 
 // waitAtMost is waitFor with another timeout.
@@ -148,12 +163,8 @@ func (c *testCluster) waitAtMost(
 ) (elapsed time.Duration) {
 	c.t.Helper()
 	start := time.Now()
-	err := rig.WaitFor(c.t.Context(), timeout, description, func() error {
-		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
-		defer cancel()
-		return check(ctx)
-	})
-	if err != nil {
+	ctx := c.t.Context()
+	if err := rig.WaitFor(ctx, timeout, description, func() error { return check(ctx) }); err != nil {
 		c.t.Fatal(err)
 	}
 	return time.Since(start)

@@ -5,8 +5,6 @@ package hosts
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -95,18 +93,10 @@ func TestClusterSurvivesDNSOutage(t *testing.T) {
 			if id, err := operator.StartManualRun(ctx, blockingJob); err != nil || id == "" {
 				t.Fatalf("start the long-running job: %q, %v", id, err)
 			}
-			cluster.waitFor("it to run", func(context.Context) error {
-				n, err := cluster.CountRunning(blockingJob)
-				if err == nil && n == 0 {
-					err = fmt.Errorf("it doesn't")
-				}
-				return err
-			})
+			cluster.must(cluster.WaitForRunning(ctx, blockingJob, 1, 1))
 			cluster.restartLeaderWithoutDNS()
 			cluster.moveAllNodes()
-			if err := os.WriteFile(filepath.Join(cluster.Dir, "open"), nil, 0o644); err != nil {
-				t.Fatal(err)
-			}
+			cluster.must(cluster.ReleaseCommands(blockingJob))
 			stop()
 			if err := operatorGroup.Wait(); err != nil {
 				t.Error(err)

@@ -64,20 +64,22 @@ func TestCopiedNodeStaysOutOfCluster(t *testing.T) {
 	cluster.startNodes(cluster.Nodes...)
 	cluster.initCluster(cluster.Nodes[0], false)
 	cluster.waitUntilHealthy()
-	leader := cluster.waitForLeader()
-	original := cluster.Nodes[0]
-	if original == leader {
-		original = cluster.Nodes[1]
-	}
+	original := cluster.waitForFollower()
 	clone := cluster.NewExtraNode()
-	if err := os.CopyFS(clone.Dir, os.DirFS(original.Dir)); err != nil {
-		cluster.t.Fatal(err)
-	}
+	cluster.stopNodes(syscall.SIGTERM, original) // a copy of files that change would be damaged
+	cluster.must(os.CopyFS(clone.Dir, os.DirFS(original.Dir)))
+	cluster.startNodes(original)
+	cluster.waitUntilHealthy()
 	cluster.addHost(clone, "10.98.0.4")
 	clone.Args = cluster.JoinArgs()
 	cluster.startNodes(clone)
 	defer cluster.stopNodes(syscall.SIGKILL, clone)
 	cluster.waitForStatusText(clone, "runs with the same data directory")
+	leader := cluster.Nodes[0]
+	if leader == original {
+		leader = cluster.Nodes[1]
+	}
+	cluster.must(cluster.TransferLeadership(t.Context(), leader))
 	cluster.stopNodes(syscall.SIGKILL, leader)
 	cluster.waitFor("another leader", func(ctx context.Context) error {
 		if clone.IsLeader(ctx) {

@@ -38,7 +38,7 @@ func (c *testCluster) waitForStableLeader(duration time.Duration) {
 	c.t.Helper()
 	var last api.ClusterInfo
 	since, changes := time.Now(), 0
-	deadline := since.Add(time.Minute + 3*duration)
+	deadline := since.Add(timeLimit(time.Minute) + 3*duration)
 	for ; time.Since(since) < duration; time.Sleep(200 * time.Millisecond) {
 		current, err := c.clusterInfo(c.t.Context(), c.Nodes[0])
 		if err != nil || current.Leader == "" || current.Term != last.Term {

@@ -4,6 +4,7 @@ package hosts
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
@@ -68,12 +68,13 @@ func (c *testCluster) waitForFollower() *rig.Node {
 // runExports runs the job "export" that many times, one after another.
 func (c *testCluster) runExports(count int) {
 	c.t.Helper()
+	operator := &rig.Operator{Cluster: c.Cluster, History: rig.NewHistory(), KeyPrefix: rand.Text()}
 	for range count {
-		run, err := c.clients[c.waitForLeader()].Start(c.t.Context(), client.Start{Job: "export"})
+		id, err := operator.StartManualRun(c.t.Context(), "export")
 		c.must(err)
-		c.waitFor("the end of "+run.Value.ID, func(ctx context.Context) error {
+		c.waitFor("the end of "+id, func(ctx context.Context) error {
 			var current rig.Run
-			if err := c.Get(ctx, "/runs/"+run.Value.ID, &current); err != nil || current.Ended != nil {
+			if err := c.Get(ctx, "/runs/"+id, &current); err != nil || current.Ended != nil {
 				return err
 			}
 			return fmt.Errorf("it is %s", current.State)
@@ -106,7 +107,7 @@ func (c *testCluster) tickStarts() map[int64]time.Time {
 func (c *testCluster) waitForTicks(from, to time.Time) (delays []time.Duration) {
 	c.t.Helper()
 	every := int64(c.Job("tick").Every)
-	c.waitAtMost(time.Until(to)+2*time.Minute, "every start of tick", func(context.Context) error {
+	c.waitAtMost(time.Until(to)+timeLimit(2*time.Minute), "every start of tick", func(context.Context) error {
 		starts := c.tickStarts()
 		delays = nil
 		for due := (from.Unix()/every + 1) * every; due <= to.Unix(); due += every {
@@ -126,8 +127,9 @@ func (c *testCluster) waitForTicks(from, to time.Time) (delays []time.Duration) 
 // that took. No start may be lost.
 func (c *testCluster) cutOffLeader() (pause time.Duration) {
 	c.t.Helper()
-	site, cutAt := c.hostOf(c.waitForLeader()), time.Now()
+	site := c.hostOf(c.waitForLeader())
 	c.network.SetDisconnected(site, true)
+	cutAt := time.Now()
 	c.waitForTicks(cutAt, cutAt.Add(3*time.Second))
 	c.network.SetDisconnected(site, false)
 

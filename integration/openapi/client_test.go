@@ -75,7 +75,7 @@ func startNode(t *testing.T) string {
 	dir, err := os.MkdirTemp("", "sp-openapi.") // t.TempDir's name is too long for Unix sockets
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	cluster, err := rig.NewCluster(dir, binaries, 1, nil, "")
+	cluster, err := rig.NewCluster(dir, binaries, 1, nil, rig.GenerousTimeouts)
 	must(t, err)
 	t.Cleanup(func() {
 		cluster.Kill()

@@ -4,5 +4,5 @@ import sys
 
 import httpx
 
-client = httpx.Client(transport=httpx.HTTPTransport(uds=sys.argv[1]), timeout=60)
+client = httpx.Client(transport=httpx.HTTPTransport(uds=sys.argv[1]), timeout=180)
 pathlib.Path(sys.argv[2]).write_bytes(client.get("http://localhost/api/v1/openapi.json").raise_for_status().content)

@@ -6,6 +6,7 @@ import io
 import pathlib
 import pkgutil
 import sys
+import time
 
 import httpx
 from saltpeter_client import Client
@@ -22,15 +23,19 @@ from saltpeter_client.api.default import (
 from saltpeter_client.models import ExecBody, Problem, Restored, StartBody
 from saltpeter_client.types import File
 
-client = Client("http://localhost", timeout=60, httpx_args={"transport": httpx.HTTPTransport(uds=sys.argv[1])})
+client = Client("http://localhost", timeout=180, httpx_args={"transport": httpx.HTTPTransport(uds=sys.argv[1])})
 
 
 def wait_for(route, is_done, *args):
     """Long-polls a route until is_done accepts its answer, and returns the response."""
     response = route.sync_detailed(*args, client=client)
+    deadline = time.monotonic() + 180  # only ends a test that hangs
     while not is_done(response.parsed):
-        response = route.sync_detailed(*args, client=client, wait="30s", if_none_match=response.headers["ETag"])
-        assert response.status_code == 200, f"nothing changed in 30 seconds: {response}"
+        assert time.monotonic() < deadline, f"still waiting: {response}"
+        polled = route.sync_detailed(*args, client=client, wait="30s", if_none_match=response.headers["ETag"])
+        assert polled.status_code in (200, 304), polled
+        if polled.status_code == 200:
+            response = polled
     return response
 
 
