@@ -10,11 +10,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // bulkJobYAML defines a job with so much output that restoring a backup of it takes many log entries.
@@ -31,6 +33,7 @@ bulk:
 // restores a newer backup, which must be complete and must stay active when the second client continues.
 func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 	tc := newTestCluster(t)
+	tc.useLongTimeouts() // an election would end the restores
 	tc.writeExtraConfig(bulkJobYAML)
 	leader := tc.formCluster()
 	follower, other := leader%3+1, (leader+1)%3+1
@@ -43,26 +46,23 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 	tc.spctl(leader, 0, "maintenance", "on", "--all", "--forever")
 	newerBackup := tc.saveBackup(leader, "newer")
 
-	firstHalf, secondHalf := olderBackup[:len(olderBackup)/2], olderBackup[len(olderBackup)/2:]
-	pipeReader, pipeWriter := io.Pipe()
-	slowErr := make(chan error, 1)
-	go func() {
-		_, err := tc.nodes[other].RestoreSnapshot(t.Context(), io.MultiReader(bytes.NewReader(firstHalf), pipeReader),
-			false, false)
-		slowErr <- err
-	}()
-	tc.waitForSpooledBytes(other, 1)
-	tc.abandonRestore(follower, olderBackup)
+	// A restore can finish before its client disconnects. Then the test begins again.
+	var finishSlowRestore func() error
+	await.True(t, "a restore that is abandoned partway through", func() bool {
+		finishSlowRestore = tc.beginSlowRestore(other, olderBackup)
+		if tc.abandonRestore(follower, olderBackup) {
+			return true
+		}
+		_ = finishSlowRestore() // a conflict
+		return false
+	})
+	wantEpoch := tc.epoch(leader, newerBackup) + 1
 
 	got, err := tc.nodes[leader].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), false, false)
-	if err != nil || got.Value.Epoch != 2 || got.Value.LeftOut != 0 || got.Value.Reached != 3 {
-		t.Fatalf("restore = %+v, %v, want epoch 2 on 3 nodes with nothing left out", got.Value, err)
+	if err != nil || got.Value.Epoch != wantEpoch || got.Value.LeftOut != 0 || got.Value.Reached != 3 {
+		t.Fatalf("restore = %+v, %v, want epoch %d on 3 nodes with nothing left out", got.Value, err, wantEpoch)
 	}
-	go func() {
-		_, err := pipeWriter.Write(secondHalf)
-		_ = pipeWriter.CloseWithError(err) // a nil error ends the body normally
-	}()
-	if err := <-slowErr; saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if err := finishSlowRestore(); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Errorf("slow restore = %v, want CodeConflict", err)
 	}
 	for i := 1; i <= 3; i++ {
@@ -70,26 +70,57 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 			t.Errorf("n%d lacks the run from the newer backup: %v", i, err)
 		}
 		for _, machine := range []string{"m1", "m2", "m3"} {
-			var output bytes.Buffer
-			err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output)
-			if err != nil || !bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
+			output, err := tc.nodes[i].readOutput(t.Context(), bulkRun, machine)
+			if err != nil || output != expectedBulkOutput(machine) {
 				t.Errorf("output of %s on n%d differs from the original (%d bytes, error %v)",
-					machine, i, output.Len(), err)
+					machine, i, len(output), err)
 			}
 		}
 	}
-	got, err = tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true, false)
-	if err != nil || got.Value.Epoch != 2 {
-		t.Errorf("final restore = %+v, %v, want epoch 2", got.Value, err)
+	if epoch := tc.epoch(follower, newerBackup); epoch != wantEpoch {
+		t.Errorf("final epoch = %d, want %d", epoch, wantEpoch)
 	}
 }
 
-func expectedBulkOutput(machine string) []byte {
-	var b bytes.Buffer
+// epoch returns the cluster's current epoch, which a dry run of a restore reports.
+func (tc *testCluster) epoch(i int, backup []byte) uint64 {
+	tc.t.Helper()
+	got, err := retry(tc.t.Context(), func() (client.Answer[api.Restored], error) {
+		return tc.nodes[i].RestoreSnapshot(tc.t.Context(), bytes.NewReader(backup), true, false)
+	})
+	if err != nil {
+		tc.t.Fatal(err)
+	}
+	return got.Value.Epoch
+}
+
+// beginSlowRestore sends half of a backup to node i. finish sends the rest, and returns the result of the restore.
+func (tc *testCluster) beginSlowRestore(i int, backup []byte) (finish func() error) {
+	tc.t.Helper()
+	firstHalf, secondHalf := backup[:len(backup)/2], backup[len(backup)/2:]
+	pipeReader, pipeWriter := io.Pipe()
+	restoreErr := make(chan error, 1)
+	go func() {
+		body := io.MultiReader(bytes.NewReader(firstHalf), pipeReader)
+		_, err := tc.nodes[i].RestoreSnapshot(tc.t.Context(), body, false, false)
+		restoreErr <- err
+	}()
+	await.True(tc.t, "the backup to arrive", func() bool { return tc.spooledBytes(i) > 0 })
+	return func() error {
+		go func() {
+			_, err := pipeWriter.Write(secondHalf)
+			_ = pipeWriter.CloseWithError(err) // a nil error ends the body normally
+		}()
+		return await.Receive(tc.t, "the slow restore", restoreErr)
+	}
+}
+
+func expectedBulkOutput(machine string) string {
+	var b strings.Builder
 	for i := range 70000 {
 		fmt.Fprintf(&b, "%s %d\n", machine, i+1)
 	}
-	return b.Bytes()
+	return b.String()
 }
 
 // runToCompletion starts the job through node i, waits for the run to end and returns its ID.
@@ -118,34 +149,23 @@ func (tc *testCluster) saveBackup(i int, name string) []byte {
 	return b
 }
 
-// waitForSpooledBytes waits until node i has received at least minBytes of a backup that is being uploaded.
-func (tc *testCluster) waitForSpooledBytes(i int, minBytes int64) {
-	tc.t.Helper()
-	tc.waitFor("the backup to arrive", func(context.Context) (bool, error) {
-		got, err := tc.spooledBytes(i)
-		return got >= minBytes, err
-	})
-}
-
 // spooledBytes returns the size of node i's temporary file for a backup that is being restored, or -1 if there is no
 // such file.
-func (tc *testCluster) spooledBytes(i int) (int64, error) {
-	names, err := filepath.Glob(tc.dataDir(i) + "/restore-*")
-	if err != nil || len(names) == 0 {
-		return -1, err
+func (tc *testCluster) spooledBytes(i int) int64 {
+	names, _ := filepath.Glob(tc.dataDir(i) + "/restore-*") // fails only for a malformed pattern
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil {
+			return info.Size()
+		}
 	}
-	info, err := os.Stat(names[0])
-	if err != nil {
-		return -1, err
-	}
-	return info.Size(), nil
+	return -1
 }
 
-// abandonRestore uploads a backup to node i, and cancels the request when only some of the backup's parts are in the
-// log.
-func (tc *testCluster) abandonRestore(i int, backup []byte) {
+// abandonRestore uploads a backup to node i, and cancels the request when some of the backup's parts are in the log. It
+// reports whether that has stopped the restore.
+func (tc *testCluster) abandonRestore(i int, backup []byte) (isAbandoned bool) {
 	tc.t.Helper()
-	before := tc.appliedIndex(i)
+	epochBefore := tc.epoch(i, backup)
 	ctx, cancel := context.WithCancel(tc.t.Context())
 	defer cancel()
 	restoreErr := make(chan error, 1)
@@ -153,37 +173,31 @@ func (tc *testCluster) abandonRestore(i int, backup []byte) {
 		_, err := tc.nodes[i].RestoreSnapshot(ctx, bytes.NewReader(backup), false, false)
 		restoreErr <- err
 	}()
-	tc.waitForSpooledBytes(i, int64(len(backup)))
-	for tc.appliedIndex(i) < before+3 {
-		time.Sleep(time.Millisecond)
-	}
-	cancel()
-	if err := <-restoreErr; !errors.Is(err, context.Canceled) {
-		tc.t.Fatalf("restore = %v, want it canceled before it finished", err)
-	}
-	tc.waitFor("the abandoned backup to go", func(context.Context) (bool, error) {
-		got, err := tc.spooledBytes(i)
-		return got < 0, err
-	})
-	entries, parts := tc.appliedIndex(i)-before, uint64(len(backup)/(96<<10))
-	tc.t.Logf("left after %d entries, for %d parts", entries, parts)
-	if entries >= parts {
-		tc.t.Fatal("the restore was not abandoned partway through")
-	}
-}
-
-// appliedIndex returns the index of the last log entry that node i has applied.
-func (tc *testCluster) appliedIndex(i int) uint64 {
-	tc.t.Helper()
-	got, err := tc.nodes[i].Cluster(tc.t.Context())
-	if err != nil {
-		tc.t.Fatal(err)
-	}
-	for _, m := range got.Value.Members {
-		if m.Self {
-			return *m.Applied
+	for len(restoreErr) == 0 { // without pauses, because the parts arrive within a fraction of a second
+		if got, err := tc.nodes[i].Status(ctx); err == nil && got.Value.RestoredParts > 0 {
+			break
 		}
 	}
-	tc.t.Fatalf("n%d is not in the member list: %+v", i, got.Value)
-	return 0
+
+	cancel()
+	err := await.Receive(tc.t, "the abandoned restore", restoreErr)
+	await.True(tc.t, "the abandoned backup to go", func() bool { return tc.spooledBytes(i) < 0 })
+	return errors.Is(err, context.Canceled) && tc.epoch(i, backup) == epochBefore
+}
+
+// appliedIndex returns the index of the last log entry that a member has applied, according to node i.
+func (tc *testCluster) appliedIndex(i, member int) (index uint64) {
+	tc.t.Helper()
+	name := tc.Nodes[member-1].Name
+	tc.waitFor("the index of "+name, func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[i].Cluster(ctx)
+		for _, m := range got.Value.Members {
+			if m.Name == name && m.Applied != nil {
+				index = *m.Applied
+				return true, nil
+			}
+		}
+		return false, err
+	})
+	return index
 }

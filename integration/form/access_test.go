@@ -11,9 +11,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // tokenClient returns a client that connects to node i's TCP port and authenticates with token.
@@ -51,11 +54,41 @@ func newClusterWithAuth(t *testing.T) *testCluster {
 
 func (tc *testCluster) createToken(i int, name, role string) string {
 	tc.t.Helper()
-	created, err := tc.nodes[i].CreateToken(tc.t.Context(), name, role, 0)
+	created, err := retry(tc.t.Context(), func() (client.Answer[api.Token], error) {
+		created, err := tc.nodes[i].CreateToken(tc.t.Context(), name, role, 0)
+		if err != nil {
+			tc.revokeToken(i, name) // the attempt may have created it all the same
+		}
+		return created, err
+	})
 	if err != nil {
 		tc.t.Fatal(err)
 	}
 	return created.Value.Secret
+}
+
+func (tc *testCluster) revokeToken(i int, name string) {
+	tc.t.Helper()
+	ctx := tc.t.Context()
+	_, err := retry(ctx, func() (client.Answer[api.Token], error) { return tc.nodes[i].RevokeToken(ctx, name) })
+	if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+		tc.t.Fatal(err)
+	}
+}
+
+// whoami returns the identity that node i gives to a token. A node that has waited two seconds for the leader answers
+// from its own state, so such a slow request is repeated.
+func (tc *testCluster) whoami(i int, token string) (identity api.Whoami, err error) {
+	tc.t.Helper()
+	c := tc.tokenClient(i, token)
+	await.True(tc.t, "an answer that the leader has confirmed", func() bool {
+		start := time.Now()
+		var got client.Answer[api.Whoami]
+		got, err = c.Whoami(tc.t.Context())
+		identity = got.Value
+		return time.Since(start) < 2*time.Second
+	})
+	return identity, err
 }
 
 // TestTokensApplyOnEveryNode checks that a token works on every node as soon as it is created, and on none once it is
@@ -70,24 +103,22 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 		name := fmt.Sprint("round-", round)
 		secret := tc.createToken(round%3+1, name, "viewer")
 		for i := 1; i <= 3; i++ {
-			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
-			if err != nil || identity.Value.Name != name || identity.Value.Role != "viewer" {
-				t.Fatalf("round %d, n%d: identity = %+v, %v, want the new viewer token", round, i, identity.Value, err)
+			identity, err := tc.whoami(i, secret)
+			if err != nil || identity.Name != name || identity.Role != "viewer" {
+				t.Fatalf("round %d, n%d: identity = %+v, %v, want the new viewer token", round, i, identity, err)
 			}
 		}
-		if _, err := tc.nodes[(round+1)%3+1].RevokeToken(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
+		tc.revokeToken((round+1)%3+1, name)
 		for i := 1; i <= 3; i++ {
-			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
+			identity, err := tc.whoami(i, secret)
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnauthenticated {
-				t.Fatalf("round %d, n%d: revoked token = %+v, %v, want CodeUnauthenticated",
-					round, i, identity.Value, err)
+				t.Fatalf("round %d, n%d: revoked token = %+v, %v, want CodeUnauthenticated", round, i, identity, err)
 			}
 		}
 	}
 	viewer, operator := tc.createToken(1, "eye", "viewer"), tc.createToken(1, "ci", "operator")
-	_, err := tc.tokenClient(follower, viewer).Start(t.Context(), client.Start{Job: "long"})
+	viewerNode := &testNode{Client: tc.tokenClient(follower, viewer)}
+	_, err := viewerNode.Start(t.Context(), client.Start{Job: "long", Key: "viewer"})
 	if saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
 		t.Errorf("start as a viewer = %v, want CodeForbidden", err)
 	}
@@ -104,11 +135,11 @@ func (tc *testCluster) assertActorsRecorded(leader, follower int, token string) 
 		tc.t.Fatal(err)
 	}
 	for _, test := range []struct {
-		client            *client.Client
+		client            *testNode
 		name, origin, job string
 	}{
-		{tc.tokenClient(follower, token), "ci", "127.", "long"},
-		{tc.nodes[follower].Client, currentUser.Username, "unix socket", "gate"},
+		{&testNode{Client: tc.tokenClient(follower, token)}, "ci", "127.", "long"},
+		{tc.nodes[follower], currentUser.Username, "unix socket", "gate"},
 	} {
 		run, err := test.client.Start(tc.t.Context(), client.Start{Job: test.job, Key: test.job})
 		if err != nil {
@@ -144,8 +175,8 @@ func (tc *testCluster) assertTokenWorksWithoutLeader(token string) {
 		tc.startNode(i, tc.addr(1))
 	}
 	tc.waitHealthy(3)
-	identity, err := tc.tokenClient(3, token).Whoami(tc.t.Context())
-	if err != nil || identity.Value.Role != "operator" {
-		tc.t.Errorf("identity after a restart = %+v, %v, want role operator", identity.Value, err)
+	identity, err := tc.whoami(3, token)
+	if err != nil || identity.Role != "operator" {
+		tc.t.Errorf("identity after a restart = %+v, %v, want role operator", identity, err)
 	}
 }

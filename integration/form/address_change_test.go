@@ -55,15 +55,21 @@ func TestCopiedDataDirCannotFormMajority(t *testing.T) {
 	tc := newTestCluster(t)
 	leader := tc.formCluster()
 	copied, other := leader%3+1, (leader+1)%3+1
+	tc.stopNode(copied, syscall.SIGTERM) // a copy of files that change would be damaged
 	if err := os.CopyFS(tc.dataDir(4), os.DirFS(tc.dataDir(copied))); err != nil {
 		t.Fatal(err)
 	}
+	tc.startNode(copied)
+	tc.waitHealthy(copied)
 	tc.startNode(4, tc.addr(1), tc.addr(2), tc.addr(3))
 	tc.waitForFault(4, "runs with the same data directory")
 	tc.stopNode(copied, syscall.SIGKILL)
 	tc.stopNode(leader, syscall.SIGKILL)
-	// A node that knows no leader takes two seconds to respond.
-	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); {
+	tc.waitFor("the loss of the leader", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[other].Status(ctx)
+		return err == nil && got.Value.Cluster.Leader == "", err
+	})
+	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		for _, i := range []int{other, 4} {
 			if got, err := tc.nodes[i].Status(t.Context()); err == nil && got.Value.Node.Role == "leader" {
 				t.Fatalf("n%d became leader with the vote of a copied data directory", i)

@@ -12,9 +12,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // alertmanagerWebhook is the body that Alertmanager posts to a webhook.
@@ -56,14 +56,10 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 	}
 	expectNotification := func(status string) {
 		t.Helper()
-		select {
-		case n := <-notifications:
-			if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" ||
-				n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
-				t.Fatalf("want one %s SaltpeterJobFailed alert for job fail with a summary, got %+v", status, n)
-			}
-		case <-time.After(2 * time.Minute):
-			t.Fatalf("no %s notification within 2 minutes", status)
+		n := await.Receive(t, "a "+status+" notification", notifications)
+		if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" ||
+			n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
+			t.Fatalf("want one %s SaltpeterJobFailed alert for job fail with a summary, got %+v", status, n)
 		}
 	}
 	expectNotification("firing")

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // report prints enough to fill two output files, and to make each node take a snapshot.
@@ -84,10 +85,24 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
+// newDamageTrial returns a trial whose data includes output files and a snapshot.
 func newDamageTrial(t *testing.T, role string) *damageTrial {
 	t.Helper()
-	d := &damageTrial{testCluster: newTestCluster(t), role: role, members: []int{1}, victim: 1}
+	d := startDamageTrial(t, role)
 	d.wantOutput = d.command("sh", "-c", reportCommand)
+	d.spctl(d.victim, 0, "start", "report", "--follow")
+	d.waitFor("a snapshot", func(context.Context) (bool, error) {
+		found, err := filepath.Glob(d.dataDir(d.victim) + "/raft/snapshots/*[0-9]")
+		return len(found) > 0, err
+	})
+	d.stopAndCopy()
+	return d
+}
+
+// startDamageTrial starts the nodes. The trial is ready after stopAndCopy.
+func startDamageTrial(t *testing.T, role string) *damageTrial {
+	t.Helper()
+	d := &damageTrial{testCluster: newTestCluster(t), role: role, members: []int{1}, victim: 1}
 	d.writeExtraConfig(reportJobYAML + "hello: {schedule: never, targets: m1, command: echo hello}\n")
 	if role == "single" {
 		d.startNode(1)
@@ -103,11 +118,11 @@ func newDamageTrial(t *testing.T, role string) *damageTrial {
 	}
 
 	d.spctl(d.victim, 0, "jobs", "pause", "tick")
-	d.spctl(d.victim, 0, "start", "report", "--follow")
-	d.waitFor("a snapshot", func(context.Context) (bool, error) {
-		found, err := filepath.Glob(d.dataDir(d.victim) + "/raft/snapshots/*[0-9]")
-		return len(found) > 0, err
-	})
+	return d
+}
+
+func (d *damageTrial) stopAndCopy() {
+	d.t.Helper()
 	d.spctl(d.victim, 0, "jobs", "pause", "long")
 	d.killAll()
 	for _, i := range d.members {
@@ -116,7 +131,6 @@ func newDamageTrial(t *testing.T, role string) *damageTrial {
 		d.command("cp", "-a", d.dir+"/key", d.keyFiles[i])
 		d.command("cp", "-a", d.dataDir(i), d.dataDir(i)+".copy")
 	}
-	return d
 }
 
 func (d *damageTrial) command(name string, args ...string) string {
@@ -188,8 +202,12 @@ func (d *damageTrial) startAll() {
 }
 
 func (d *damageTrial) restoreRole() {
-	if d.role == "leader" && d.waitHealthy(d.victim) != d.victim {
-		d.spctl(d.victim, 0, "cluster", "transfer-leader", d.Nodes[d.victim-1].Name)
+	if d.role != "leader" {
+		return
+	}
+	d.waitHealthy(d.victim)
+	if err := d.TransferLeadership(d.t.Context(), d.Nodes[d.victim-1]); err != nil {
+		d.t.Fatal(err)
 	}
 }
 
@@ -321,9 +339,16 @@ func (d *damageTrial) assertOutputOrReport(path string) {
 			return isLost || strings.HasPrefix(string(got), want), err
 		})
 	}
-	out, err := d.spctlCommand(d.victim, "logs", "report", "--raw").Output()
-	if !isLost && string(out) != d.wantOutput {
-		d.t.Fatalf("the output is not whole: %v: %s", err, out[max(0, len(out)-300):])
+	if isLost {
+		return
+	}
+	var out []byte
+	await.NoError(d.t, "the output", func() (err error) {
+		out, err = d.spctlCommand(d.victim, "logs", "report", "--raw").Output()
+		return err
+	})
+	if string(out) != d.wantOutput {
+		d.t.Fatalf("the output is not whole: %s", out[max(0, len(out)-300):])
 	}
 }
 
@@ -360,7 +385,8 @@ func TestOnlyNodeWaitsForItsSegments(t *testing.T) {
 }
 
 func TestOnlyNodeOutlivesKeyOfRunningCommand(t *testing.T) {
-	d := newDamageTrial(t, "single")
+	d := startDamageTrial(t, "single")
+	d.stopAndCopy()
 	job, openGate := d.addGateJobs()
 	defer openGate()
 	d.startAll()
@@ -393,10 +419,13 @@ func TestUnwritableJobLogIsReported(t *testing.T) {
 }
 
 func TestRolledBackMajorityDoesNotOverwriteIntactNode(t *testing.T) {
-	d := newDamageTrial(t, "follower")
+	d := startDamageTrial(t, "follower")
+	d.stopAndCopy()
 	d.startAll()
 	d.waitHealthy(3)
 	d.spctl(3, 0, "jobs", "pause", "hello")
+	d.victim = 3
+	d.assertPaused("hello")
 	d.stopNode(3, syscall.SIGTERM)
 	d.killAll()
 	for _, i := range []int{1, 2} {

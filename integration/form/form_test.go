@@ -3,7 +3,7 @@
 package form
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestThreeNodeClusterLifecycle(t *testing.T) {
@@ -31,9 +33,8 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 				got.Value.Cluster.Leader == "", err
 		})
 	}
-	initialized, err := tc.nodes[1].InitCluster(t.Context())
-	if err != nil || initialized.Value.ID == "" || initialized.Value.Address != tc.addr(1) {
-		t.Fatalf("InitCluster = %+v, %v, want a cluster ID and n1's address", initialized.Value, err)
+	if initialized := tc.initCluster(); initialized.ID == "" || initialized.Address != tc.addr(1) {
+		t.Fatalf("InitCluster = %+v, want a cluster ID and n1's address", initialized)
 	}
 	initializedAt := time.Now()
 	leader := tc.waitHealthy(2)
@@ -93,12 +94,17 @@ func (tc *testCluster) replaceNode(i int, join string) {
 	tc.t.Helper()
 	name := fmt.Sprintf("n%d", i)
 	other := tc.nodes[i%3+1]
-	if _, err := other.RemoveMember(tc.t.Context(), name, false); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	ctx := tc.t.Context()
+	_, err := retry(ctx, func() (client.Answer[api.Removed], error) { return other.RemoveMember(ctx, name, false) })
+	if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		tc.t.Errorf("removing 1 of 3 members without force = %v, want CodeConflict", err)
 	}
-	if got, err := other.RemoveMember(tc.t.Context(), name, true); err != nil || got.Value.Voters != 2 {
-		tc.t.Fatalf("forced RemoveMember = %+v, %v, want 2 voters", got.Value, err)
-	}
+	// The leader refuses a removal while another member is slow to answer.
+	tc.waitFor("the forced removal", func(ctx context.Context) (bool, error) {
+		_, removeErr := other.RemoveMember(ctx, name, true)
+		got, err := other.Cluster(ctx)
+		return err == nil && got.Value.Voters == 2, cmp.Or(removeErr, err)
+	})
 	tc.waitFor("the removed node says so", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[i].Status(ctx)
 		return strings.Contains(got.Value.Forming, "was removed from its cluster"), err
@@ -117,16 +123,18 @@ func (tc *testCluster) replaceNode(i int, join string) {
 func (tc *testCluster) transferLeadershipToEach() {
 	tc.t.Helper()
 	for _, name := range []string{"n1", "n2", "n3"} {
-		got, err := tc.nodes[2].TransferLeader(tc.t.Context(), name)
-		if err != nil || got.Value.To != name {
-			tc.t.Fatalf("transfer to %s = %+v, %v, want that node as the leader", name, got.Value, err)
-		}
+		// A transfer fails if the node doesn't catch up and win within an election timeout.
+		tc.waitFor("the transfer to "+name, func(ctx context.Context) (bool, error) {
+			got, err := tc.nodes[2].TransferLeader(ctx, name)
+			return err == nil && got.Value.To == name, err
+		})
 	}
 }
 
-// assertLongRunOutput waits for a run of the job "long" to end, and checks that every node has its complete output.
+// assertLongRunOutput lets a run of the job "long" end, and checks that every node has its complete output.
 func (tc *testCluster) assertLongRunOutput(run string) {
 	tc.t.Helper()
+	tc.releaseLongRuns()
 	tc.waitFor("the end of the long run", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[1].Run(ctx, run)
 		return got.Value.Final(), err
@@ -136,14 +144,14 @@ func (tc *testCluster) assertLongRunOutput(run string) {
 			tc.t.Errorf("run state on n%d = %s, %v, want ok", i, got.Value.State, err)
 		}
 		for _, machine := range []string{"m2", "m3"} {
-			var want, got bytes.Buffer
+			var want strings.Builder
 			for k := 1; k <= 80; k++ {
 				fmt.Fprintf(&want, "line %d of %s\n", k, machine)
 			}
-			err := n.Output(tc.t.Context(), run, machine, 0, false, &got)
-			if err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
+			got, err := n.readOutput(tc.t.Context(), run, machine)
+			if err != nil || got != want.String() {
 				tc.t.Errorf("output of %s on n%d differs: got %d bytes, want %d (error %v)",
-					machine, i, got.Len(), want.Len(), err)
+					machine, i, len(got), want.Len(), err)
 			}
 		}
 	}
@@ -222,9 +230,7 @@ func TestStandaloneNodeBecomesFirstMember(t *testing.T) {
 		}
 		return earlierRun != "", err
 	})
-	if _, err := tc.nodes[1].InitCluster(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	tc.initCluster()
 	tc.startNode(2, tc.addr(1))
 	tc.startNode(3, tc.addr(2)) // node 2 may not be a member yet
 	tc.waitHealthy(3)
@@ -279,9 +285,7 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 		}
 	}
 
-	if _, err := tc.nodes[1].InitCluster(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	tc.initCluster()
 	tc.waitFor("runs on the first", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[1].Runs(ctx, url.Values{"job": {"tick"}}, 1)
 		return len(got.Items) > 0 && got.Items[0].ID != last[1], err
@@ -306,31 +310,26 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 func TestNodeWithRolledBackDiskExits(t *testing.T) {
 	tc := newTestCluster(t)
 	i := tc.formCluster()%3 + 1 // a follower
+	other := i%3 + 1
 	oldCopy := tc.dataDir(i) + ".old"
 	tc.stopNode(i, syscall.SIGTERM)
 	if err := os.CopyFS(oldCopy, os.DirFS(tc.dataDir(i))); err != nil {
 		t.Fatal(err)
 	}
+	tc.waitForNextTick(other)
+	newIndex := tc.appliedIndex(other, other)
 	tc.startNode(i)
-	tc.waitHealthy(i)
-	time.Sleep(11 * time.Second) // the leader checks the followers' progress every 5 s
+	await.True(t, "another node to see the new entries", func() bool { return tc.appliedIndex(other, i) >= newIndex })
 	tc.stopNode(i, syscall.SIGTERM)
 	if err := errors.Join(os.RemoveAll(tc.dataDir(i)), os.Rename(oldCopy, tc.dataDir(i))); err != nil {
 		t.Fatal(err)
 	}
+
+	tc.useLongTimeouts() // a starting node ignores a late objection
 	tc.startNode(i)
-	n := tc.nodes[i]
-	select {
-	case <-n.process.Exited:
-	case <-time.After(20 * time.Second):
-		t.Fatal("the node with the rolled-back disk did not exit within 20 s")
-	}
-	delete(tc.nodes, i)
-	n.Close()
-	log, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
-	if err != nil || n.process.Proc.ProcessState.ExitCode() == 0 ||
-		!bytes.Contains(log, []byte("an older copy of this node's data directory")) {
-		t.Errorf("exit code %d, log error %v; want a failure that reports the older data directory",
-			n.process.Proc.ProcessState.ExitCode(), err)
+
+	code := tc.waitForExit(i)
+	if code == 0 || !strings.Contains(tc.Nodes[i-1].Log(), "an older copy of this node's data directory") {
+		t.Errorf("exit code %d, want a failure that reports the older data directory", code)
 	}
 }

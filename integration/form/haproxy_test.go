@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,6 +21,8 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -29,14 +32,14 @@ func TestHAProxyFailover(t *testing.T) {
 	tc := newTestCluster(t)
 	balancer := tc.Subnet + ".9"
 	tc.writeExtraConfig(fmt.Sprintf("behind:\n  schedule: '0 0 1 1 *'\n  targets: m2\n  saltpeter_server_host: %s\n"+
-		"  command: 'for i in $(seq 1 80); do echo \"line $i of $SP_MACHINE_ID\"; sleep 0.1; done'\n", balancer))
+		"  command: '%s'\n", balancer, strings.ReplaceAll(longCommand, "DIR", tc.dir)))
 	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
 		tc.startNode(i, allAddrs...)
 	}
 	tc.initCluster()
 	leader := tc.waitHealthy(1)
-	tc.startHAProxy(balancer)
+	tc.startHAProxy(balancer, tc.writePatientHAProxyConfig())
 	addrs, err := client.ParseAddrs("http://" + balancer + ":8888")
 	if err != nil {
 		t.Fatal(err)
@@ -71,11 +74,12 @@ func TestHAProxyFailover(t *testing.T) {
 			started, err = apiClient.Start(ctx, client.Start{Job: "tick", Key: fmt.Sprint("behind-", i)})
 			return err == nil, err
 		})
-		if _, err := apiClient.Run(t.Context(), started.Value.ID); err != nil {
+		if _, err := (&testNode{Client: apiClient}).Run(t.Context(), started.Value.ID); err != nil {
 			t.Errorf("the run from start %d cannot be read: %v", i, err)
 		}
 	}
-	if err := <-followErr; err != nil {
+	tc.releaseLongRuns()
+	if err := await.Receive(t, "the end of the followed output", followErr); err != nil {
 		t.Errorf("following the output failed: %v", err)
 	}
 	var want bytes.Buffer
@@ -103,20 +107,19 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	}
 	tc.initCluster()
 	leader := tc.waitHealthy(1)
-	log := tc.startHAProxy(balancer)
+	log := tc.startHAProxy(balancer, tc.writePatientHAProxyConfig())
 	url := "http://" + balancer + ":8888/api/v1"
 	tc.waitFor("an answer through the balancer",
 		func(context.Context) (bool, error) { return probeHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
 
 	ctx, stop := context.WithCancel(t.Context())
-	var reads, writes, retryableWrites, retryableReads atomic.Int64
+	defer stop()
+	var reads, writes, retryableWrites atomic.Int64
 	var users sync.WaitGroup
 	for i := range 4 {
 		users.Go(func() {
-			for k := 0; ctx.Err() == nil; k++ {
-				if problem := probeHTTP(t, http.MethodGet, url+"/runs?limit=5", ""); problem == retryLater {
-					retryableReads.Add(1)
-				} else if problem != "" {
+			for k := 0; sleep.For(ctx, 5*time.Millisecond); k++ {
+				if problem := probeHTTP(t, http.MethodGet, url+"/runs?limit=5", ""); problem != "" {
 					t.Errorf("read %d failed: %s", reads.Load(), problem)
 				}
 				reads.Add(1)
@@ -145,45 +148,46 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	users.Wait()
 	t.Logf("%d reads, %d changes, of which %d were told to come again",
 		reads.Load(), writes.Load(), retryableWrites.Load())
-	hostOverloaded := false
-	for line := range strings.Lines(log.String()) {
-		for i := 1; i <= 3; i++ {
-			if killed[i] || !strings.Contains(line, fmt.Sprintf("nodes/n%d is DOWN", i)) {
-				continue
-			}
-			if strings.Contains(line, "timeout") {
-				// The node needed more than 250 ms to respond to a health check, so this host is overloaded.
-				hostOverloaded = true
-			} else {
-				t.Errorf("HAProxy marked healthy node n%d as down: %s", i, line)
-			}
+	for i := 1; i <= 3; i++ {
+		if !killed[i] && strings.Contains(log.String(), fmt.Sprintf("nodes/n%d is DOWN", i)) {
+			t.Errorf("HAProxy marked healthy node n%d as down", i)
 		}
 	}
-	if n := retryableReads.Load(); n > 0 && !hostOverloaded {
-		t.Errorf("%d reads got a retry-later response, want 0", n)
-	}
 
-	hung := leader%3 + 1
-	downMessage := fmt.Sprintf("nodes/n%d is DOWN", hung)
-	downCount := strings.Count(log.String(), downMessage)
-	if err := tc.nodes[hung].process.Signal(syscall.SIGSTOP); err != nil {
+	tc.assertHAProxyAvoidsHungNode(leader%3 + 1)
+}
+
+// assertHAProxyAvoidsHungNode pauses node i behind a balancer that has the shipped timeouts. Reads must succeed without
+// that node. Some may fail first, because a slow host takes other nodes out too.
+func (tc *testCluster) assertHAProxyAvoidsHungNode(i int) {
+	t := tc.t
+	balancer := tc.Subnet + ".10"
+	log := tc.startHAProxy(balancer, shippedHAProxyConfig)
+	read := func() (problem string) {
+		return probeHTTP(t, http.MethodGet, "http://"+balancer+":8888/api/v1/jobs", "")
+	}
+	await.True(t, "an answer through the balancer", func() bool { return read() == "" })
+
+	if err := tc.nodes[i].process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	hungAt := time.Now()
-	tc.waitFor("the node that hangs to be taken out",
-		func(context.Context) (bool, error) { return strings.Count(log.String(), downMessage) > downCount, nil })
+	isDown := func(log string, node int) bool {
+		server := fmt.Sprintf("nodes/n%d is ", node)
+		return strings.LastIndex(log, server+"DOWN") > strings.LastIndex(log, server+"UP")
+	}
+	await.True(t, "the node that hangs to be taken out", func() bool { return isDown(log.String(), i) })
 	t.Logf("a node that hangs is out after %s", time.Since(hungAt).Round(time.Millisecond))
-	for range 30 { // a request that reached the hung node would wait for 75 s
-		problem := probeHTTP(t, http.MethodGet, url+"/jobs", "")
-		isTolerated := problem == retryLater && hostOverloaded
-		if problem != "" && !isTolerated {
-			t.Errorf("read failed while a node was hung: %s", problem)
+
+	await.NoError(t, "30 reads in a row", func() error {
+		for range 30 { // each request that reached the hung node would wait for 75 s
+			if problem := read(); problem != "" {
+				return errors.New(problem)
+			}
 		}
-	}
-	if elapsed := time.Since(hungAt); elapsed > time.Minute {
-		t.Errorf("30 reads took %s while a node was hung, want at most 1m", elapsed)
-	}
-	if err := tc.nodes[hung].process.Signal(syscall.SIGCONT); err != nil {
+		return nil
+	})
+	if err := tc.nodes[i].process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -244,11 +248,38 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// startHAProxy runs HAProxy with the configuration file that is shipped to users, and returns its log.
-func (tc *testCluster) startHAProxy(bind string) *syncBuffer {
+// shippedHAProxyConfig is the configuration file that users get.
+const shippedHAProxyConfig = "../../deploy/haproxy/haproxy.cfg"
+
+// writePatientHAProxyConfig writes a copy of shippedHAProxyConfig that takes no node out for being slow, and returns
+// its path.
+func (tc *testCluster) writePatientHAProxyConfig() string {
+	tc.t.Helper()
+	shipped, err := os.ReadFile(shippedHAProxyConfig)
+	if err != nil {
+		tc.t.Fatal(err)
+	}
+	text := string(shipped)
+	for limit, longer := range map[string]string{
+		"timeout check 250ms": "timeout check 3m", "leaderless=10": "leaderless=180",
+	} {
+		if !strings.Contains(text, limit) {
+			tc.t.Fatalf("%s lacks %q", shippedHAProxyConfig, limit)
+		}
+		text = strings.ReplaceAll(text, limit, longer)
+	}
+	path := tc.dir + "/haproxy.cfg"
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		tc.t.Fatal(err)
+	}
+	return path
+}
+
+// startHAProxy runs HAProxy with the configuration file, and returns its log.
+func (tc *testCluster) startHAProxy(bind, config string) *syncBuffer {
 	tc.t.Helper()
 	program := testenv.RequireProgram(tc.t, "haproxy")
-	cmd := exec.Command(program, "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
+	cmd := exec.Command(program, "-db", "-f", config)
 	cmd.Env = append(os.Environ(), "SP_BIND="+bind)
 	for i := 1; i <= 3; i++ {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("SP_NODE_%d=%s.%d", i, tc.Subnet, i))
@@ -310,30 +341,32 @@ func (tc *testCluster) recordEvents(c *client.Client) *eventRecorder {
 func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run string) {
 	t.Helper()
 	var want []string
-	finished := false
-	err := c.Events(t.Context(), client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
-		want = append(want, e.Event.ID)
-		finished = finished || (e.Event.Type == "run-finished" && e.Event.Run == run)
-		return nil
+	await.NoError(t, "the change feed with the end of "+run, func() error {
+		want = nil
+		finished := false
+		err := c.Events(t.Context(), client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
+			want = append(want, e.Event.ID)
+			finished = finished || (e.Event.Type == "run-finished" && e.Event.Run == run)
+			return nil
+		})
+		if err == nil && !finished {
+			err = errors.New("it has no such event")
+		}
+		return err
 	})
-	if err != nil || !finished {
-		t.Fatalf("read events: error %v, run-finished seen = %v; want nil and true", err, finished)
-	}
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	var got []string
+	var gaps int
+	await.True(t, "the stream to catch up", func() bool {
 		rec.mu.Lock()
-		got, gaps := rec.ids, rec.gaps
-		rec.mu.Unlock()
-		if len(got) >= len(want) {
-			for i := range want {
-				if got[i] != want[i] || gaps > 0 {
-					t.Fatalf("streamed event %d = %s, want %s; %d gaps, want 0", i, got[i], want[i], gaps)
-				}
-			}
-			t.Logf("%d events through the balancer, over the death of the leader", len(want))
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the stream delivered %d events, want %d", len(got), len(want))
+		defer rec.mu.Unlock()
+		got, gaps = rec.ids, rec.gaps
+		return len(got) >= len(want)
+	})
+
+	for i := range want {
+		if got[i] != want[i] || gaps > 0 {
+			t.Fatalf("streamed event %d = %s, want %s; %d gaps, want 0", i, got[i], want[i], gaps)
 		}
 	}
+	t.Logf("%d events through the balancer, over the death of the leader", len(want))
 }

@@ -5,21 +5,28 @@ package form
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/wrapper" // likewise
 )
+
+// longCommand prints 80 lines, the last only after releaseLongRuns. DIR stands for the cluster's directory.
+const longCommand = `for i in $(seq 1 79); do echo "line $i of $SP_MACHINE_ID"; ` +
+	`[ -e DIR/release ] || sleep 0.1; done; until [ -e DIR/release ]; do sleep 0.2; done; ` +
+	`echo "line 80 of $SP_MACHINE_ID"`
 
 const baseJobsYAML = `
 tick:
@@ -31,7 +38,7 @@ long:
   schedule: '0 0 1 1 *'
   targets: m2,m3
   target_type: list
-  command: 'for i in $(seq 1 80); do echo "line $i of $SP_MACHINE_ID"; sleep 0.1; done'
+  command: '` + longCommand + `'
 `
 
 // testCluster is a rig.Cluster with an API client for each running node. Its methods number the nodes from 1.
@@ -41,6 +48,8 @@ type testCluster struct {
 	dir      string
 	nodes    map[int]*testNode
 	keyFiles map[int]string // paths, for the nodes that have their own key file
+	// raftMultiplier applies to the nodes that start later. Zero means the default.
+	raftMultiplier int
 }
 
 // testNode is a node's process together with an API client for it.
@@ -75,6 +84,12 @@ var buildBinaries func() (rig.Binaries, error)
 // not come from t.TempDir, whose paths are too long for Unix sockets.
 func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
+	return newTestClusterWithSettings(t, rig.GenerousTimeouts)
+}
+
+// newTestClusterWithSettings is newTestCluster with other lines of saltpeter_config.
+func newTestClusterWithSettings(t *testing.T, settings string) *testCluster {
+	t.Helper()
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "sp-form.")
 	if err != nil {
@@ -84,7 +99,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := rig.NewCluster(dir, bin, 4, nil, baseJobsYAML)
+	c, err := rig.NewCluster(dir, bin, 4, nil, settings+strings.ReplaceAll(baseJobsYAML, "DIR", dir))
 	if err == nil {
 		err = os.WriteFile(dir+"/node.yaml", []byte("{}\n"), 0o600)
 	}
@@ -99,10 +114,26 @@ func newTestCluster(t *testing.T) *testCluster {
 // writeExtraConfig writes text to an additional configuration file, replacing the text of any earlier call.
 func (tc *testCluster) writeExtraConfig(text string) {
 	tc.t.Helper()
-	if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte(text), 0o600); err != nil {
+	err := os.WriteFile(tc.dir+"/more.new", []byte(text), 0o600)
+	if err == nil {
+		err = os.Rename(tc.dir+"/more.new", tc.dir+"/config/more.yaml") // a node must not read half of it
+	}
+	if err != nil {
 		tc.t.Fatal(err)
 	}
 }
+
+// releaseLongRuns lets the commands of the job "long" end.
+func (tc *testCluster) releaseLongRuns() {
+	tc.t.Helper()
+	if err := os.WriteFile(tc.dir+"/release", nil, 0o600); err != nil {
+		tc.t.Fatal(err)
+	}
+}
+
+// useLongTimeouts gives the nodes that start from now on ten times as long to answer each other. It is for steps that
+// can't be repeated after an election or a late answer.
+func (tc *testCluster) useLongTimeouts() { tc.raftMultiplier = 10 }
 
 func (tc *testCluster) addr(i int) string    { return tc.Nodes[i-1].Addr + ":8890" }
 func (tc *testCluster) dataDir(i int) string { return tc.Nodes[i-1].Dir + "/data" }
@@ -115,6 +146,9 @@ func (tc *testCluster) startNode(i int, join ...string) {
 	n.process.Args = []string{"--node-file", tc.dir + "/node.yaml", "--key-file", cmp.Or(tc.keyFiles[i], tc.dir+"/key")}
 	if len(join) > 0 {
 		n.process.Args = append(n.process.Args, "--join", strings.Join(join, ","))
+	}
+	if tc.raftMultiplier > 0 {
+		n.process.Args = append(n.process.Args, "--raft-multiplier", strconv.Itoa(tc.raftMultiplier))
 	}
 	socket := fmt.Sprintf("%s/n%d.sock", tc.dir, i)
 	var err error
@@ -129,12 +163,14 @@ func (tc *testCluster) startNode(i int, join ...string) {
 }
 
 // initCluster initializes the cluster on node 1, retrying until the node responds.
-func (tc *testCluster) initCluster() {
+func (tc *testCluster) initCluster() (begun api.ClusterBegun) {
 	tc.t.Helper()
 	tc.waitFor("init", func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[1].InitCluster(ctx)
+		got, err := tc.nodes[1].InitCluster(ctx)
+		begun = got.Value
 		return err == nil, err
 	})
+	return begun
 }
 
 // stopNode sends sig to node i and waits for it to exit.
@@ -151,6 +187,18 @@ func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
 	}
 }
 
+// waitForExit waits until node i has exited by itself, and returns its exit code.
+func (tc *testCluster) waitForExit(i int) (code int) {
+	tc.t.Helper()
+	n := tc.nodes[i]
+	if err := n.process.WaitForExit(); err != nil {
+		tc.t.Fatal(err)
+	}
+	delete(tc.nodes, i)
+	n.Close()
+	return n.process.Proc.ProcessState.ExitCode()
+}
+
 func (tc *testCluster) cleanup() {
 	for i := range tc.nodes {
 		tc.stopNode(i, syscall.SIGTERM)
@@ -158,7 +206,7 @@ func (tc *testCluster) cleanup() {
 	tc.Kill() // kills wrappers that are still trying to report to the stopped nodes
 	if tc.t.Failed() {
 		for i := 1; i <= 3; i++ {
-			text, _ := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
+			text := tc.Nodes[i-1].Log()
 			tc.t.Logf("log of n%d:\n%s", i, text[max(0, len(text)-6000):])
 		}
 		tc.t.Logf("data is kept in %s", tc.dir)
@@ -169,23 +217,20 @@ func (tc *testCluster) cleanup() {
 	}
 }
 
-// waitTimeout limits every wait. It is generous, because other clusters share the host.
-const waitTimeout = 2 * time.Minute
-
-// waitFor calls check until it returns true. After waitTimeout, it fails the test with the last error.
+// waitFor calls check until it returns true. If that never happens, it fails the test with the last error.
 func (tc *testCluster) waitFor(description string, check func(ctx context.Context) (bool, error)) {
 	tc.t.Helper()
-	var err error
-	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(tc.t.Context(), 5*time.Second)
-		var ok bool
-		ok, err = check(ctx)
-		cancel()
-		if ok {
-			return
+	ctx := await.Context(tc.t)
+	err := rig.Await(tc.t.Context(), description, func() error {
+		isDone, err := check(ctx)
+		if isDone {
+			return nil
 		}
+		return cmp.Or(err, errors.New("not yet"))
+	})
+	if err != nil {
+		tc.t.Fatal(err)
 	}
-	tc.t.Fatalf("waiting for %s: timed out after %s, last error: %v", description, waitTimeout, err)
 }
 
 // waitHealthy waits until node i reports three healthy voters and a leader, and returns the leader's number.

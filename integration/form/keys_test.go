@@ -3,7 +3,6 @@
 package form
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/keys"
@@ -93,9 +91,8 @@ func TestKeyRotationDuringRun(t *testing.T) {
 		return err == nil, err
 	})
 	tc.waitFor("the command runs", func(ctx context.Context) (bool, error) {
-		var out bytes.Buffer
-		err := tc.nodes[2].Output(ctx, run, "m2", 0, false, &out)
-		return strings.HasPrefix(out.String(), "waiting\n"), err
+		out, err := tc.nodes[2].readOutput(ctx, run, "m2")
+		return strings.HasPrefix(out, "waiting\n"), err
 	})
 	tc.restartAllWithKeys(oldKey, newKey)
 	tc.restartAllWithKeys(newKey, oldKey)
@@ -111,10 +108,9 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	tc.waitForSuccess(quickRun.Value.ID)
 	openGate()
 	tc.waitForSuccess(run)
-	var out bytes.Buffer
-	err = tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out)
-	if err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
-		t.Errorf("output = %q, %v, want it to end with the lines \"waiting\" and \"through\"", out.String(), err)
+	out, err := tc.nodes[1].readOutput(t.Context(), run, "m2")
+	if err != nil || !strings.HasSuffix(out, "waiting\nthrough\n") {
+		t.Errorf("output = %q, %v, want it to end with the lines \"waiting\" and \"through\"", out, err)
 	}
 	tc.restartAllWithKeys(newKey)
 	lastRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: job, Key: "after"})
@@ -131,20 +127,9 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	tc.writeKeyFile(i, remainingKey)
 	tc.stopNode(i, syscall.SIGTERM)
 	tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
-	n := tc.nodes[i]
-	select {
-	case <-n.process.Exited:
-	case <-time.After(15 * time.Second):
-		tc.t.Fatalf("n%d did not exit although a required key is missing", i)
-	}
-	delete(tc.nodes, i)
-	n.Close()
-	text, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
-	if err != nil {
-		tc.t.Fatal(err)
-	}
-	code := n.process.Proc.ProcessState.ExitCode()
-	if code != 1 || !strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
+	code := tc.waitForExit(i)
+	text := tc.Nodes[i-1].Log()
+	if code != 1 || !strings.Contains(text, "does not list the key") || !strings.Contains(text, run) {
 		tc.t.Errorf("n%d exited with %d, want 1 and a log about the missing key and the run:\n%s",
 			i, code, text[max(0, len(text)-2000):])
 	}

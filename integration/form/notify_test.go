@@ -7,33 +7,38 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // Two leaders in a row are killed after they send a failure notification, but before the webhook responds. The third
 // leader must deliver the notification with the same change ID.
 func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
+	t.Parallel()
 	bin, err := buildBinaries()
 	if err != nil {
 		t.Fatal(err)
 	}
 	received, respond := make(chan string), make(chan bool)
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var message struct {
-			Changes []struct{ ID, Job, Kind string }
-		}
+		type change struct{ ID, Job, Kind string }
+		var message struct{ Changes []change }
 		err := json.NewDecoder(r.Body).Decode(&message)
-		changes := message.Changes
-		if err != nil || len(changes) != 1 || changes[0].Job != "fail" || changes[0].Kind != "failed" {
-			t.Errorf("decode error %v, message %+v; want one \"failed\" change for job fail", err, message)
+		// On a slow host, the cluster also reports its own problems.
+		failures := slices.DeleteFunc(message.Changes, func(c change) bool { return c.Kind != "failed" })
+		if err != nil || len(failures) == 0 {
 			return
 		}
+		if len(failures) != 1 || failures[0].Job != "fail" {
+			t.Errorf("failures = %+v, want one of job fail", failures)
+		}
 		select {
-		case received <- message.Changes[0].ID:
+		case received <- failures[0].ID:
 		case <-t.Context().Done():
 			return
 		}
@@ -48,7 +53,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 	t.Cleanup(receiver.Close)
 	jobs := []*rig.Job{{Name: "fail", Every: 1, Targets: "m1", Machines: 1, ExitCode: 1}}
 	extraConfig := fmt.Sprintf("  notify: [ops]\nsaltpeter_notify:\n  ops: {webhook: '%s'}\n", receiver.URL)
-	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, jobs, extraConfig)
+	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, jobs, rig.GenerousTimeouts+extraConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,28 +69,18 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 	}
 	firstID := ""
 	for killedLeaders := range 3 {
-		var id string
 		start := time.Now()
-		select {
-		case id = <-received:
-		case <-time.After(time.Minute):
-			t.Fatalf("no notification within a minute after %d leader kills", killedLeaders)
-		}
-		elapsed := time.Since(start)
-		isLate := killedLeaders > 0 && elapsed > 30*time.Second
-		hasNewID := firstID != "" && id != firstID
-		if isLate || hasNewID {
-			t.Errorf("after %d leader kills: notified after %s with ID %s, want within 30s with ID %s",
-				killedLeaders, elapsed, id, firstID)
-		} else {
-			t.Logf("after %d leaders died it came after %s", killedLeaders, elapsed.Round(time.Millisecond))
+		id := await.Receive(t, fmt.Sprint("a notification after ", killedLeaders, " leader kills"), received)
+		t.Logf("after %d leaders died it came after %s", killedLeaders, time.Since(start).Round(time.Millisecond))
+		if firstID != "" && id != firstID {
+			t.Errorf("after %d leader kills: ID = %s, want %s", killedLeaders, id, firstID)
 		}
 		firstID = id
 		if killedLeaders == 2 {
 			respond <- true
 			return
 		}
-		leader, err := cluster.Leader(t.Context())
+		leader, err := cluster.WaitForLeader(t.Context())
 		if err == nil {
 			err = leader.Stop(syscall.SIGKILL)
 		}

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -52,6 +51,7 @@ func (tc *testCluster) assertSpctlPrints(i, wantCode int, args []string, want ..
 // those files. A job that is due every second must not miss a tick.
 func TestConfigPushThroughFollower(t *testing.T) {
 	tc := newTestCluster(t)
+	tc.useLongTimeouts() // a repeated push would be outdated
 	leader := tc.formCluster()
 	from := time.Now()
 	follower, other := leader%3+1, (leader+1)%3+1
@@ -87,10 +87,6 @@ func TestConfigPushThroughFollower(t *testing.T) {
 	tc.assertSpctlPrints(follower, 0, []string{"jobs", "show", "waits"}, "date")
 	tc.assertSpctlPrints(follower, 3, []string{"jobs", "show", "fresh"})
 	tc.assertSpctlPrints(follower, 0, []string{"config", "history"}, "(pushed)", "(by ")
-	switchedBackAt := time.Now()
-	tc.waitFor("the job goes on", func(ctx context.Context) (bool, error) {
-		list, err := tc.nodes[follower].Runs(ctx, url.Values{"job": {"tick"}}, 1)
-		return len(list.Items) == 1 && list.Items[0].Scheduled.Time().After(switchedBackAt.Add(2*time.Second)), err
-	})
+	tc.waitForNextTick(follower)
 	tc.assertOneRunPerTick(from)
 }

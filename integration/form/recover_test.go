@@ -5,7 +5,6 @@ package form
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"os"
 	"os/exec"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
@@ -40,10 +40,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	run := longRun.Value.ID
-	tc.waitFor("output", func(ctx context.Context) (bool, error) {
-		got, err := tc.nodes[3].Machine(ctx, run, "m2")
-		return err == nil && got.Value.Stored > 100, err
-	})
+	tc.waitForLongRunOutput(3, run)
 	for _, i := range []int{1, 2} {
 		tc.stopNode(i, syscall.SIGKILL)
 		if err := os.RemoveAll(tc.dataDir(i)); err != nil {
@@ -87,10 +84,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	tc.waitHealthy(1)
 	tc.waitForLateResults(run)
 	tc.spctl(1, 0, "maintenance", "off", "--all")
-	tc.waitFor("ticks again", func(ctx context.Context) (bool, error) {
-		list, err := tc.nodes[2].Runs(ctx, url.Values{"job": {"tick"}}, 1)
-		return len(list.Items) == 1 && time.Since(list.Items[0].Claimed.Time()) < 3*time.Second, err
-	})
+	tc.waitForNextTick(2)
 	tc.stopNode(3, syscall.SIGTERM)
 	tc.startNode(3, allAddrs...)
 	tc.waitHealthy(3)
@@ -121,6 +115,8 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 	for range 5 { // each wrapper dials node 3 first in one of three cases
 		tc.spctl(1, 0, "exec", "-y", "m*", "--", "true")
 	}
+	tc.spctl(1, 0, "runs") // node 1 has all five now, even if it doesn't lead
+	tc.useLongTimeouts()   // a starting node ignores a late answer
 	tc.stopNode(1, syscall.SIGKILL)
 	tc.startNode(1, all...)
 	waitForFailure(1, "both clusters start the jobs")
@@ -135,6 +131,7 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 	tc.stopNode(3, syscall.SIGKILL)
 	tc.stopNode(1, syscall.SIGTERM)
 	tc.runRecover(1, 0, "-y")
+	tc.raftMultiplier = 0
 	tc.startNode(1, all...)
 	tc.spctl(1, 0, "cluster", "wait")
 	if got := tc.spctl(1, 0, "runs", "--cause", "exec", "-o", "name"); len(strings.Fields(got)) != 5 {
@@ -164,11 +161,13 @@ func TestRecoverKeepsOnlyStateBeforeEntry(t *testing.T) {
 	tc := newTestCluster(t)
 	leader := tc.formCluster()
 	tc.spctl(leader, 0, "jobs", "pause", "long")
-	status, err := tc.nodes[leader].Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	var status client.Answer[api.Status]
+	tc.waitFor("the current index", func(ctx context.Context) (_ bool, err error) {
+		status, err = tc.nodes[leader].Status(ctx)
+		return err == nil && !status.Value.Stale, err
+	})
 	tc.spctl(leader, 0, "jobs", "pause", "tick")
+	tc.spctl(leader, 0, "jobs", "show", "tick") // the node has the pause now, even if it no longer leads
 	for i := 1; i <= 3; i++ {
 		tc.stopNode(i, syscall.SIGKILL)
 	}

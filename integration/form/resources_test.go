@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/syscollective/saltpeter/api/client"
 )
 
 // TestResourceLimitSurvivesNodeFailures kills the leader and then restarts all nodes, while commands are queued for
@@ -48,8 +46,9 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 		jobs += fmt.Sprintf(
 			"%s:\n  schedule: '*/%d * * * * *'\n  targets: '%s'\n  target_type: list\n  uses: db\n  overlap: wait\n"+
 				"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; "+
-				"echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n",
-			names[i], 3+i, targets, commandLog, 4+i, commandLog)
+				"until [ $(wc -l < %[4]s) -ge 2 ]; do sleep 0.1; done; "+ // the first command waits for the second
+				"echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %[4]s'\n",
+			names[i], 3+i, targets, commandLog, 4+i)
 	}
 	tc.writeExtraConfig(jobs)
 	tc.MachineCount = 6
@@ -65,13 +64,13 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 	}
 	awaitCommands(10)
 	disturb(leader, awaitCommands)
-	if _, err := tc.nodes[1].MaintenanceOn(t.Context(), "all", "", client.Span{Reason: "the end"}); err != nil {
-		t.Fatal(err)
+	for _, job := range names {
+		tc.waitFor("a run of "+job, func(ctx context.Context) (bool, error) {
+			got, err := tc.nodes[1].Runs(ctx, url.Values{"job": {job}}, 1)
+			return len(got.Items) > 0, err
+		})
 	}
-	tc.waitFor("the end of all runs", func(ctx context.Context) (bool, error) {
-		got, err := tc.nodes[1].Status(ctx)
-		return err == nil && got.Value.Runs.Unfinished == 0, err
-	})
+	tc.drainRuns(1)
 
 	text, err := os.ReadFile(commandLog)
 	if err != nil {

@@ -4,11 +4,15 @@ package form
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,17 +28,31 @@ func (tc *testCluster) spctlCommand(i int, args ...string) *exec.Cmd {
 	return exec.Command(tc.Bin.CLI, append([]string{"--addr", addr}, args...)...)
 }
 
-// spctl runs spctl against node i and checks the exit code. It returns stdout followed by stderr.
+// spctl runs spctl against node i and checks the exit code. It returns stdout followed by stderr. It repeats the
+// command while the cluster has no leader, or is too slow for spctl.
 func (tc *testCluster) spctl(i, wantCode int, args ...string) string {
 	tc.t.Helper()
-	cmd := tc.spctlCommand(i, args...)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, _ := cmd.Output() // the exit code is checked below
-	if code := cmd.ProcessState.ExitCode(); code != wantCode {
-		tc.t.Fatalf("spctl %s: exit %d, want %d\n%s%s", strings.Join(args, " "), code, wantCode, out, &stderr)
+	const exitUnreachable, exitTimeout = 6, 7
+	description := "spctl " + strings.Join(args, " ")
+	if args[0] == "start" {
+		args = append(slices.Clip(args), "--idempotency-key", rand.Text())
 	}
-	return string(out) + stderr.String()
+	var text string
+	var code int
+	tc.waitFor(description, func(context.Context) (bool, error) {
+		cmd := tc.spctlCommand(i, args...)
+		var stderr bytes.Buffer
+		cmd.Stderr = &stderr
+		out, _ := cmd.Output() // the exit code is checked below
+		text = string(out) + stderr.String()
+		code = cmd.ProcessState.ExitCode()
+		isTemporary := code != wantCode && (code == exitUnreachable || code == exitTimeout)
+		return !isTemporary && !strings.Contains(text, "this is the node's local view"), errors.New(text)
+	})
+	if code != wantCode {
+		tc.t.Fatalf("%s: exit %d, want %d\n%s", description, code, wantCode, text)
+	}
+	return text
 }
 
 // formCluster starts three nodes, initializes the cluster and waits until jobs run. It returns the leader's number.
@@ -43,10 +61,7 @@ func (tc *testCluster) formCluster() (leader int) {
 	for i := 1; i <= 3; i++ {
 		tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
 	}
-	tc.waitFor("cluster init", func(ctx context.Context) (bool, error) {
-		_, err := tc.nodes[1].InitCluster(ctx)
-		return err == nil, err
-	})
+	tc.initCluster()
 	leader = tc.waitHealthy(2)
 	tc.waitForFirstTick()
 	return leader
@@ -55,6 +70,7 @@ func (tc *testCluster) formCluster() (leader int) {
 // TestSaveAndRestore restores a backup while one follower is down and a run in the backup is still running.
 func TestSaveAndRestore(t *testing.T) {
 	tc := newTestCluster(t)
+	tc.useLongTimeouts() // a repeated restore would begin a third epoch
 	leader := tc.formCluster()
 	follower, down := leader%3+1, (leader+1)%3+1
 	longRun, err := tc.nodes[follower].Start(t.Context(), client.Start{Job: "long", Key: "long"})
@@ -62,11 +78,7 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	run := longRun.Value.ID
-	tc.waitFor("output", func(ctx context.Context) (bool, error) {
-		var b bytes.Buffer
-		err := tc.nodes[follower].Output(ctx, run, "m2", 0, false, &b)
-		return b.Len() > 100, err
-	})
+	tc.waitForLongRunOutput(follower, run)
 	file := tc.dir + "/sp.backup"
 	if got := tc.spctl(follower, 0, "snapshot", "save", file, "--with-output"); !strings.Contains(got, "wrote "+file) {
 		t.Errorf("save output = %s, want it to name the written file", got)
@@ -108,10 +120,28 @@ func TestSaveAndRestore(t *testing.T) {
 	tc.waitHealthy(down)
 	tc.waitForLateResults(run)
 	tc.spctl(down, 0, "maintenance", "off", "--all")
-	tc.waitFor("ticks again", func(ctx context.Context) (bool, error) {
-		list, err := tc.nodes[down].Runs(ctx, url.Values{"job": {"tick"}}, 1)
-		return len(list.Items) == 1 && time.Since(list.Items[0].Claimed.Time()) < 3*time.Second, err
+	tc.waitForNextTick(down)
+}
+
+// waitForNextTick waits until node i has a run of the job "tick" that is due after now.
+func (tc *testCluster) waitForNextTick(i int) {
+	tc.t.Helper()
+	now := time.Now()
+	tc.waitFor("the next tick's run", func(ctx context.Context) (bool, error) {
+		list, err := tc.nodes[i].Runs(ctx, url.Values{"job": {"tick"}}, 1)
+		return len(list.Items) == 1 && list.Items[0].Scheduled.Time().After(now), err
 	})
+}
+
+// waitForLongRunOutput waits until node i has some output from each machine of a run of the job "long".
+func (tc *testCluster) waitForLongRunOutput(i int, run string) {
+	tc.t.Helper()
+	for _, machine := range []string{"m2", "m3"} {
+		tc.waitFor("the output of "+machine, func(ctx context.Context) (bool, error) {
+			output, err := tc.nodes[i].readOutput(ctx, run, machine)
+			return len(output) > 100, err
+		})
+	}
 }
 
 // assertNoNewRuns checks that the job "tick" does not start during the maintenance window that follows a restore.
@@ -124,17 +154,22 @@ func (tc *testCluster) assertNoNewRuns(i int) {
 		}
 		return list.Items[0].ID
 	}
-	before := newest()
-	time.Sleep(2500 * time.Millisecond)
+	before, now := newest(), time.Now()
+	tc.waitFor("a skipped tick", func(ctx context.Context) (bool, error) {
+		skips, err := tc.nodes[i].Skips(ctx, "tick", 10)
+		isNew := func(skip api.Skip) bool { return skip.Reason == "maintenance" && skip.Last.Time().After(now) }
+		return slices.ContainsFunc(skips.Items, isNew) || newest() != before, err
+	})
 	if after := newest(); after != before {
 		tc.t.Errorf("%s started under maintenance", after)
 	}
 }
 
-// waitForLateResults waits for the results of commands that were still running during a restore. Their output may have
-// a gap, but must be the same on every node.
+// waitForLateResults ends the commands that were running during a restore, and waits for their results. Their output
+// may have a gap, but must be the same on every node.
 func (tc *testCluster) waitForLateResults(run string) {
 	tc.t.Helper()
+	tc.releaseLongRuns()
 	for _, machine := range []string{"m2", "m3"} {
 		var target api.Machine
 		tc.waitFor("the late result of "+machine, func(ctx context.Context) (bool, error) {
@@ -142,23 +177,21 @@ func (tc *testCluster) waitForLateResults(run string) {
 			target = got.Value
 			return err == nil && target.State == "ok", err
 		})
-		var want bytes.Buffer
-		for i := range tc.nodes {
-			var output bytes.Buffer
-			if err := tc.nodes[i].Output(tc.t.Context(), run, machine, 0, false, &output); err != nil {
+		want := ""
+		for i, n := range tc.nodes {
+			output, err := n.readOutput(tc.t.Context(), run, machine)
+			if err != nil {
 				tc.t.Errorf("read output on n%d: %v", i, err)
 			}
-			if want.Len() == 0 {
-				want = output
-			}
-			hasFirstLine := strings.HasPrefix(output.String(), "line 1 of "+machine)
-			hasLastLine := strings.HasSuffix(output.String(), "line 80 of "+machine+"\n")
-			if !bytes.Equal(output.Bytes(), want.Bytes()) || !hasFirstLine || !hasLastLine {
+			want = cmp.Or(want, output)
+			hasFirstLine := strings.HasPrefix(output, "line 1 of "+machine)
+			hasLastLine := strings.HasSuffix(output, "line 80 of "+machine+"\n")
+			if output != want || !hasFirstLine || !hasLastLine {
 				tc.t.Errorf("output of %s on n%d = %q, want the expected text with its first and last lines",
-					machine, i, output.String())
+					machine, i, output)
 			}
 		}
 		text, _ := json.Marshal(target)
-		tc.t.Logf("%s: %d bytes, %s", machine, want.Len(), text)
+		tc.t.Logf("%s: %d bytes, %s", machine, len(want), text)
 	}
 }
