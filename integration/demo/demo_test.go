@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // TestDemoTour does what a new user does, in one demo: it looks around, follows the tutorial and runs the printed
@@ -45,20 +45,15 @@ func checkInstructions(d *demo) {
 }
 
 func checkSampleHistory(d *demo) {
+	page := func(path string) func() string { return func() string { return d.get(path) } }
+	command := func(line string) func() string { return func() string { return d.mustRunInShell(line) } }
+	d.waitForText("the overview", page("/ui/"), "Sample data (shop)", "db-02", "migrate-uploads")
 	// On an overloaded host, the burst of first runs can delay Raft's heartbeats enough to cause an election.
-	var overview string
-	d.waitFor("a leader", func() bool {
-		overview = d.get("/ui/")
-		return !strings.Contains(overview, "<title>No leader")
-	})
-	assertContains(d.t, "the overview", overview, "Sample data (shop)", "db-02", "migrate-uploads")
-	if strings.Contains(overview, `id="notice"`) {
-		d.t.Errorf("the overview has a warning:\n%s", overview)
-	}
-	assertContains(d.t, "the states", d.mustRunInShell("spctl states -o wide"), "postgresql-conf", "nginx-conf")
-	assertContains(d.t, "the resources", d.mustRunInShell("spctl resources"), "backup-storage", "object-store")
-	assertContains(d.t, "the activity", d.get("/ui/activity"), "mara", "deploy-shop")
-	assertContains(d.t, "the setup", d.get("/ui/activity?person=demo-setup"), "ended maintenance", "highstate")
+	d.waitFor("an overview without a warning", func() bool { return !strings.Contains(d.get("/ui/"), `id="notice"`) })
+	d.waitForText("the states", command("spctl states -o wide"), "postgresql-conf", "nginx-conf")
+	d.waitForText("the resources", command("spctl resources"), "backup-storage", "object-store")
+	d.waitForText("the activity", page("/ui/activity"), "mara", "deploy-shop")
+	d.waitForText("the setup", page("/ui/activity?person=demo-setup"), "ended maintenance", "highstate")
 	var job api.JobDetail
 	if err := json.Unmarshal([]byte(d.get("/api/v1/summaries/jobs/rebuild-search-index")), &job); err != nil ||
 		job.Trend == nil || job.Trend.SlowerThan != "week" {
@@ -78,8 +73,10 @@ func checkSampleHistory(d *demo) {
 func followTutorial(d *demo) {
 	d.waitForOutput("backup-orders failed on 1 of 3 machines: db-02")
 	d.waitForOutput("highstate failed on 1 of 20 machines: db-02")
-	why, _ := d.runInShell(d.printedCommand("spctl why"))
-	assertContains(d.t, "spctl why", why, "db-02", "No space left on device")
+	d.waitForText("spctl why", func() string {
+		why, _ := d.runInShell(d.printedCommand("spctl why"))
+		return why
+	}, "db-02", "No space left on device")
 	assertContains(d.t, "the fix", d.mustRunInShell("spctl start clean-disk --follow"), "212 GB freed")
 	mustRunWhenIdle(d, "spctl start backup-orders --follow")
 	d.waitForOutput("backup-orders is ok again")
@@ -92,7 +89,7 @@ func mustRunWhenIdle(d *demo, command string) {
 	d.t.Helper()
 	d.waitFor(command, func() bool {
 		out, code := d.runInShell(command)
-		if code != 0 && !strings.Contains(out, "still running") {
+		if code != 0 && code != exitNoLeader && !strings.Contains(out, "still running") {
 			d.t.Fatalf("%s: exit code %d, %s", command, code, out)
 		}
 		return code == 0
@@ -119,9 +116,12 @@ func checkOtherUserCanOnlyRead(t *testing.T, d *demo) {
 	}
 
 	for _, address := range []string{d.url, strings.Replace(d.url, ".1:", ".11:", 1)} {
-		if out, err := spctl(address, "jobs -o name"); err != nil {
-			t.Errorf("spctl jobs at %s: %v: %s", address, err, out)
-		}
+		await.NoError(t, "spctl jobs at "+address, func() error {
+			if out, err := spctl(address, "jobs -o name"); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
 		for _, args := range []string{
 			"exec -y web-01 -- id", "start deploy-shop VERSION=1.2.3 -y", "token create mine --role admin",
 			"config reload", "snapshot save -",
@@ -138,10 +138,14 @@ func checkOtherUserCanOnlyRead(t *testing.T, d *demo) {
 func checkFailover(d *demo) {
 	follow := d.startInBackground("spctl logs migrate-uploads --follow")
 	follow.waitForOutput("files moved")
-	d.waitUntilHealthy()
-	out := d.mustRunPrinted("kill-leader")
+	var out string
+	d.waitFor("a kill of the leader", func() bool { // kill-leader refuses while a node is slow to answer
+		d.waitUntilHealthy()
+		out, _ = d.runInShell(d.printedCommand("kill-leader"))
+		return strings.Contains(out, "Killed the leader")
+	})
 	assertContains(d.t, "kill-leader", out, "took over")
-	if second, code := d.runInShell("kill-leader"); code == 0 {
+	if second, code := d.runInShell("kill-leader"); code == 0 && !d.hasPrinted("has started again") {
 		d.t.Fatalf("kill-leader killed a second node while the first was down: %s", second)
 	}
 	d.get("/ui/cluster")
@@ -150,13 +154,12 @@ func checkFailover(d *demo) {
 	if err := json.Unmarshal([]byte(d.get("/api/v1/status")), &status); err != nil {
 		d.t.Fatal(err)
 	}
-	serving := d.pidsMatching("--name " + status.Node.Name + " ")
-	if len(serving) == 0 {
-		d.t.Fatalf("node %q has no process", status.Node.Name)
+	serving := d.nodePIDs("--name " + status.Node.Name + " ")
+	if len(serving) != 1 {
+		d.t.Fatalf("processes of node %q = %v, want 1", status.Node.Name, serving)
 	}
-	if err := syscall.Kill(slices.Min(serving), syscall.SIGKILL); err != nil {
-		d.t.Fatal(err)
-	}
+	d.signal(syscall.SIGKILL, serving...)
+	d.waitFor("the node to exit", func() bool { return commandLine(serving[0]) == "" })
 	d.get("/ui/")
 	d.mustRunInShell("spctl start hi --follow")
 	lines := strings.Count(follow.output(), "files moved")

@@ -22,12 +22,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the binaries change
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper"
 )
-
-// waitTimeout allows for a busy host, on which building the sample history takes many times as long.
-const waitTimeout = 3 * time.Minute
 
 // checkoutDir has the directories bin and deploy, like a checkout after "make build". TestMain creates it.
 var checkoutDir string
@@ -127,20 +125,17 @@ func (p *process) hasExited() bool {
 
 func (p *process) waitFor(description string, condition func() bool) {
 	p.t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !condition(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			p.t.Fatalf("timed out after %s waiting for %s; output:\n%s", waitTimeout, description, p.output())
+	await.NoError(p.t, description, func() error {
+		if !condition() {
+			return fmt.Errorf("timed out; output:\n%s", p.output())
 		}
-	}
+		return nil
+	})
 }
 
 func (p *process) waitForExit() {
 	p.t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(waitTimeout):
-		p.t.Fatalf("%s did not exit within %s; output:\n%s", p.cmd, waitTimeout, p.output())
-	}
+	p.waitFor("the exit of "+p.cmd.String(), p.hasExited)
 }
 
 // demo is a running demo script. Its dir is the script's TMPDIR, in which it creates its own temporary directory.
@@ -175,6 +170,9 @@ func startDemoOn(t *testing.T, subnet, rest string) *demo {
 	})
 	return d
 }
+
+// exitNoLeader is spctl's exit code if the cluster has no leader. An overloaded host can cause that at any time.
+const exitNoLeader = 6
 
 // readyMessage is in the last line of the demo's instructions.
 const readyMessage = "Ctrl-C stops the demo"
@@ -234,9 +232,14 @@ func (d *demo) runInShell(command string) (string, int) {
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-func (d *demo) mustRunInShell(command string) string {
+// mustRunInShell runs a command that must succeed. It repeats the command while spctl finds no leader.
+func (d *demo) mustRunInShell(command string) (out string) {
 	d.t.Helper()
-	out, code := d.runInShell(command)
+	var code int
+	d.waitFor(command, func() bool {
+		out, code = d.runInShell(command)
+		return code != exitNoLeader
+	})
 	if code != 0 {
 		d.t.Fatalf("%s: exit code %d, %s\nthe demo wrote:\n%s", command, code, out, d.output())
 	}
@@ -259,19 +262,41 @@ func (d *demo) waitUntilHealthy() {
 	})
 }
 
-// get returns the body of a page or an API response from the demo's address. It fails the test unless the status is OK.
+// get returns the body of a page or an API response from the demo's address. It repeats the request while the cluster
+// has no leader, and fails the test for any other status than OK.
 func (d *demo) get(path string) string {
 	d.t.Helper()
-	response, err := http.Get(d.url + path)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != http.StatusOK {
-		d.t.Fatalf("GET %s: %s, %v: %s", path, response.Status, err, body)
-	}
+	var body []byte
+	d.waitFor("GET "+path, func() bool {
+		response, err := http.Get(d.url + path)
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if response.StatusCode == http.StatusServiceUnavailable {
+			return false
+		}
+		body, err = io.ReadAll(response.Body)
+		if err != nil || response.StatusCode != http.StatusOK {
+			d.t.Fatalf("GET %s: %s, %v: %s", path, response.Status, err, body)
+		}
+		return true
+	})
 	return string(body)
+}
+
+// waitForText reads a view until it has all the parts. A node omits details that take too long to collect.
+func (d *demo) waitForText(description string, readView func() string, parts ...string) {
+	d.t.Helper()
+	await.NoError(d.t, description, func() error {
+		text := readView()
+		for _, part := range parts {
+			if !strings.Contains(text, part) {
+				return fmt.Errorf("it lacks %q:\n%.5000s", part, text)
+			}
+		}
+		return nil
+	})
 }
 
 // assertContains fails the test unless the text from source contains all of the parts.
@@ -287,9 +312,7 @@ func assertContains(t *testing.T, source, text string, parts ...string) {
 // interrupt simulates Ctrl-C by sending SIGINT to the demo's process group.
 func (d *demo) interrupt() {
 	d.t.Helper()
-	if err := syscall.Kill(-d.cmd.Process.Pid, syscall.SIGINT); err != nil {
-		d.t.Fatal(err)
-	}
+	d.signal(syscall.SIGINT, -d.cmd.Process.Pid)
 }
 
 func (d *demo) assertExitCode(code int) {
@@ -331,6 +354,25 @@ func (d *demo) livePIDs() (pids []int) {
 // pidsMatching returns the demo's running processes whose command line contains substring.
 func (d *demo) pidsMatching(substring string) []int {
 	return slices.DeleteFunc(d.livePIDs(), func(pid int) bool { return !strings.Contains(commandLine(pid), substring) })
+}
+
+// nodePIDs returns the processes of the demo's nodes that have the given arguments. It omits their children, which have
+// the same command line until they call exec.
+func (d *demo) nodePIDs(arguments string) []int {
+	return slices.DeleteFunc(d.pidsMatching("/saltpeter -c "), func(pid int) bool {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		isChildOfDemo := bytes.Contains(status, fmt.Appendf(nil, "\nPPid:\t%d\n", d.cmd.Process.Pid))
+		return !isChildOfDemo || !strings.Contains(commandLine(pid), arguments)
+	})
+}
+
+func (d *demo) signal(sig syscall.Signal, pids ...int) {
+	d.t.Helper()
+	for _, pid := range pids {
+		if err := syscall.Kill(pid, sig); err != nil {
+			d.t.Fatal(err)
+		}
+	}
 }
 
 func allPIDs() (pids []int) {

@@ -17,9 +17,12 @@ func TestDemoSecondInterrupt(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
 	d.waitUntilReady()
+	d.signal(syscall.SIGSTOP, d.nodePIDs("")...) // otherwise the shutdown could end before the second Ctrl-C
+
 	d.interrupt()
 	d.waitForOutput("stopping runs")
 	d.interrupt()
+
 	d.assertExitCode(130)
 	d.assertCleanedUp()
 }
@@ -30,15 +33,11 @@ func TestDemoInterruptWithoutMajority(t *testing.T) {
 	d := startDemo(t)
 	d.waitUntilReady()
 	d.waitFor("commands", func() bool { return len(d.pidsMatching("sp_wrapper")) > 0 })
-	nodes := d.pidsMatching("/saltpeter -c ")
+	nodes := d.nodePIDs("")
 	if len(nodes) != 3 {
 		t.Fatalf("nodes = %v, want 3", nodes)
 	}
-	for _, pid := range nodes[:2] {
-		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-			t.Fatal(err)
-		}
-	}
+	d.signal(syscall.SIGKILL, nodes[:2]...)
 	d.interrupt()
 	d.assertExitCode(0)
 	d.assertCleanedUp()

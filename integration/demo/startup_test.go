@@ -17,23 +17,16 @@ func TestDemoRetriesRestoreWithoutLeader(t *testing.T) {
 		files, _ := filepath.Glob(d.dir + "/*/n1/restore-*.tmp")
 		return len(files) > 0 || d.hasPrinted(readyMessage)
 	})
-	others := append(d.pidsMatching("--name n2"), d.pidsMatching("--name n3")...)
+	others := append(d.nodePIDs("--name n2"), d.nodePIDs("--name n3")...)
 	if len(others) != 2 {
 		t.Fatalf("processes of n2 and n3 = %v, want 2", others)
 	}
-	signalOthers := func(signal syscall.Signal) {
-		for _, pid := range others {
-			if err := syscall.Kill(pid, signal); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	signalOthers(syscall.SIGSTOP)
+	d.signal(syscall.SIGSTOP, others...)
 	// The demo is ready instead if it finished before the nodes were paused.
 	d.waitFor("a retry", func() bool {
 		return d.hasPrinted("Trying again") || d.hasPrinted(readyMessage) || d.hasExited()
 	})
-	signalOthers(syscall.SIGCONT)
+	d.signal(syscall.SIGCONT, others...)
 	d.waitUntilReady()
 	t.Log(d.output())
 	assertContains(t, "the failing jobs", d.mustRunInShell("spctl jobs --failing"), "backup-orders")

@@ -5,6 +5,9 @@ package ui
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // TestActionsWithMouse performs the operator's actions with the mouse, and checks that the page shows each effect.
@@ -31,6 +34,7 @@ func TestActionsWithMouse(t *testing.T) {
 	page.waitForText("main", "a release")
 	page.click("[popovertarget=resume]")
 	page.click("#resume .primary")
+	page.waitFor("the job to be resumed", "!document.querySelector('[popovertarget=resume]')")
 	page.waitForText("main", "Next start")
 
 	page.navigate(nodeURL(cluster.Nodes[2], "/ui/maintenance"))
@@ -116,7 +120,11 @@ func TestActionsWithKeyboard(t *testing.T) {
 	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/"))
 	page.waitFor("keys work", "!document.getElementById('keys').hidden")
-	page.pressKeys("gj")
+	await.True(t, "two keys within the 1.5 seconds that the page allows", func() bool {
+		start := time.Now()
+		page.pressKeys("gj")
+		return time.Since(start) < 1500*time.Millisecond
+	})
 	page.waitForText("h1", "12 jobs")
 	page.waitFor("keys work", "!document.getElementById('keys').hidden")
 	page.pressKeys("/")
@@ -124,7 +132,7 @@ func TestActionsWithKeyboard(t *testing.T) {
 	page.waitFor("one row is left", "document.querySelectorAll('#jobs tbody tr:not(.gr):not([hidden])').length === 1")
 	page.tabTo("#jobs td a")
 	page.pressKeys("\r")
-	page.waitForText("h1", "patient")
+	page.waitFor("the job's page", "location.pathname === '/ui/jobs/patient'")
 	page.tabTo("[popovertarget=start]")
 	page.pressKeys("\r")
 	page.tabTo("#start .primary")

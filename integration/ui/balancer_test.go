@@ -7,7 +7,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
@@ -53,7 +52,7 @@ func (b *balancer) serve(client net.Conn) {
 			n = b.preferred
 		}
 		b.mu.Unlock()
-		backend, err := net.DialTimeout("tcp", n.Addr+":8888", time.Second)
+		backend, err := net.Dial("tcp", n.Addr+":8888")
 		if err != nil {
 			continue
 		}

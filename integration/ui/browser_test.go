@@ -5,12 +5,13 @@ package ui
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
@@ -19,11 +20,10 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
-
-// pageTimeout is how long to wait for a page. It is generous because the host may be heavily loaded.
-const pageTimeout = 2 * time.Minute
 
 // browser is a Chromium process with its own profile.
 type browser struct{ ctx context.Context }
@@ -42,7 +42,7 @@ func sharedBrowser(t *testing.T) *browser {
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(path), chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck, chromedp.Headless,
 		chromedp.DisableGPU,
-		chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(pageTimeout), chromedp.StartTimeout(pageTimeout),
+		chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(await.Limit), chromedp.StartTimeout(await.Limit),
 	}
 	for _, flag := range []string{
 		"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync",
@@ -159,7 +159,7 @@ func (p *tab) assertNoErrors() {
 
 func (p *tab) runActions(actions ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, await.Limit)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		p.t.Fatalf("run browser actions: %v", err)
@@ -170,7 +170,7 @@ func (p *tab) runActions(actions ...chromedp.Action[chromedp.Void]) {
 func (p *tab) navigate(url string) {
 	p.t.Helper()
 	for {
-		ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
+		ctx, cancel := context.WithTimeout(p.ctx, await.Limit)
 		err := chromedp.Do(ctx, chromedp.Navigate(url))
 		cancel()
 		if err == nil {
@@ -185,7 +185,7 @@ func (p *tab) navigate(url string) {
 // eval evaluates a JavaScript expression in the page and returns its value.
 func eval[T any](p *tab, expression string) T {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, await.Limit)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -194,29 +194,44 @@ func eval[T any](p *tab, expression string) T {
 	return value
 }
 
+// isTrue reports whether the page has loaded, and a JavaScript expression is true in it. An exception counts as false.
+func (p *tab) isTrue(expression string) bool {
+	ctx, cancel := context.WithTimeout(p.ctx, await.Limit)
+	defer cancel()
+	ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("document.readyState === 'complete' && !!("+expression+")"))
+	return ok && err == nil
+}
+
 // waitFor waits until a JavaScript expression is true in the page, even if other pages load in the meantime.
 func (p *tab) waitFor(description, expression string) {
 	p.t.Helper()
-	for deadline := time.Now().Add(pageTimeout); ; time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
-		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
-		cancel()
-		if ok && err == nil {
-			return
+	p.waitUntil(description, func() bool { return p.isTrue(expression) })
+}
+
+// waitUntil calls condition until it returns true. If that never happens, it fails the test with the page's text.
+func (p *tab) waitUntil(description string, condition func() bool) {
+	p.t.Helper()
+	err := rig.Await(p.ctx, description, func() error {
+		if !condition() {
+			return errors.New("timed out")
 		}
-		if time.Now().After(deadline) {
-			p.t.Fatalf("timed out after %s waiting for %s (%v); page text:\n%s",
-				pageTimeout, description, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
-		}
+		return nil
+	})
+	if err != nil {
+		p.t.Fatalf("%v; page text:\n%s", err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
 	}
+}
+
+// hasTextJS returns a JavaScript expression that is true if an element that matches selector contains text.
+func hasTextJS(selector, text string) string {
+	quoted, _ := json.Marshal(text)
+	return fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, quoted)
 }
 
 // waitForText waits until an element that matches selector contains text.
 func (p *tab) waitForText(selector, text string) {
 	p.t.Helper()
-	quoted, _ := json.Marshal(text)
-	p.waitFor(selector+" says "+text,
-		fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, quoted))
+	p.waitFor(selector+" says "+text, hasTextJS(selector, text))
 }
 
 // click waits until the element that matches selector is visible and enabled, and clicks it with the mouse.
@@ -225,7 +240,7 @@ func (p *tab) click(selector string) {
 	p.waitFor("one can click "+selector,
 		fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled",
 			selector))
-	center := p.centerOf(selector)
+	center := p.hover(selector)
 	p.runActions(chromedp.MouseClickXY(center[0], center[1]))
 }
 
@@ -295,7 +310,7 @@ func (p *tab) open(url string) {
 
 func (p *tab) waitForScript() {
 	p.t.Helper()
-	p.waitFor("the script to run", "document.readyState === 'complete' && !document.getElementById('keys').hidden")
+	p.waitFor("the script to run", "!document.getElementById('keys').hidden")
 }
 
 // waitForFocus waits until the element that matches selector has the focus.
@@ -307,8 +322,9 @@ func (p *tab) waitForFocus(selector string) {
 // tabTo presses Tab until the element that matches selector has the focus, as a keyboard user would.
 func (p *tab) tabTo(selector string) {
 	p.t.Helper()
+	p.waitFor(selector+" to be enabled", fmt.Sprintf("!document.querySelector(%q).disabled", selector))
 	for range 300 {
-		if eval[bool](p, fmt.Sprintf("!!document.activeElement?.matches(%q)", selector)) {
+		if p.isTrue(fmt.Sprintf("document.activeElement?.matches(%q)", selector)) {
 			return
 		}
 		p.pressKeys("\t")
@@ -316,9 +332,15 @@ func (p *tab) tabTo(selector string) {
 	p.t.Fatalf("the Tab key never reaches %s", selector)
 }
 
-// hover moves the mouse pointer onto an element.
-func (p *tab) hover(selector string) {
+// hover moves the mouse pointer onto an element, and returns its position. A live update can move the element until the
+// pointer is on it.
+func (p *tab) hover(selector string) (center []float64) {
 	p.t.Helper()
-	center := p.centerOf(selector)
-	p.runActions(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, center[0], center[1]))
+	p.waitFor(selector, fmt.Sprintf("document.querySelector(%q)", selector))
+	p.waitUntil("the pointer to rest on "+selector, func() bool {
+		center = p.centerOf(selector)
+		p.runActions(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, center[0], center[1]))
+		return slices.Equal(p.centerOf(selector), center)
+	})
+	return center
 }

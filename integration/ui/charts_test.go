@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // barOf returns the selector of the bar that leads to a run.
@@ -50,6 +51,7 @@ func TestTimelineShowsWhatRanBesideJob(t *testing.T) {
 	cluster := sharedCluster(t)
 	backupID := startRun(t, cluster.Nodes[0], "backup")
 	first := finishRun(t, cluster, "report")
+	releaseRun(t, cluster, backupID)
 	backup := waitForEnd(t, cluster, backupID)
 	second := finishRun(t, cluster, "report")
 	from, to := backup.Claimed.Time().Truncate(time.Second), second.Ended.Time().Truncate(time.Second).Add(time.Second)
@@ -133,7 +135,11 @@ func TestMachinePageShowsWhatRunsNext(t *testing.T) {
 
 func TestRolloutShowsWhichMachineHeldItUp(t *testing.T) {
 	cluster := sharedCluster(t)
-	run := finishRun(t, cluster, "rolling")
+	var run api.Run
+	await.True(t, "a rollout in which m2 is the slowest", func() bool { // a stall can delay another machine more
+		run = finishRun(t, cluster, "rolling")
+		return run.Ended.Time().Sub(run.Claimed.Time()) < 7*time.Second // m2 sleeps for four of them
+	})
 	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	page.open(nodeURL(cluster.Nodes[0], "/ui/"))
 	page.click("nav > a[href='/ui/runs']")

@@ -26,6 +26,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	"github.com/syscollective/saltpeter/internal/zones"
 )
@@ -75,7 +76,7 @@ func startDemo(t *testing.T) *demo {
 		_, _ = io.Copy(io.Discard, out)
 		_ = cmd.Wait() // integration/demo tests the shutdown
 	})
-	defer time.AfterFunc(pageTimeout, stop).Stop()
+	defer time.AfterFunc(await.Limit, stop).Stop()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.HasPrefix(lines.Text(), "  . ") {
 			d.setup = lines.Text()
@@ -108,10 +109,18 @@ func afternoonZone(t *testing.T) *time.Location {
 	return slices.MinFunc(candidates, func(a, b *time.Location) int { return hoursFromFour(a) - hoursFromFour(b) })
 }
 
-// run runs a command in a shell that is set up for the demo, and returns its output.
+// run runs a command in a shell that is set up for the demo, and returns its output. It repeats the command while spctl
+// finds no leader.
 func (d *demo) run(command string) string {
 	d.t.Helper()
-	out, err := exec.Command("sh", "-c", d.setup+"\n"+command).CombinedOutput()
+	const exitNoLeader = 6
+	var out []byte
+	var err error
+	await.True(d.t, command, func() bool {
+		cmd := exec.Command("sh", "-c", d.setup+"\n"+command)
+		out, err = cmd.CombinedOutput()
+		return cmd.ProcessState.ExitCode() != exitNoLeader && !bytes.Contains(out, []byte("the node's local view"))
+	})
 	if err != nil {
 		d.t.Fatalf("%s: %v: %s", command, err, out)
 	}
@@ -321,8 +330,10 @@ func checkWaitingRunFits(t *testing.T, d *demo) {
 	for _, width := range []int64{390, manualPictureWidth} {
 		page := d.newTab(t, displayMode{width: width})
 		d.open(page, "/ui/")
-		d.run("spctl start resize-images || true") // the schedule may have started it
-		page.waitForText("#running", "object-store")
+		page.waitUntil("a run that waits for object-store", func() bool {
+			d.run("spctl start resize-images || true") // refused while it runs
+			return page.isTrue(hasTextJS("#running", "object-store"))
+		})
 		if overflow := eval[int](page, overflowJS); overflow > 0 {
 			t.Errorf("the overview is %d pixels too wide for %d", overflow, width)
 		}
@@ -370,13 +381,13 @@ const fillJobRowJS = `{
 func checkPageShowsFailover(t *testing.T, d *demo) {
 	page := d.newTab(t, displayMode{width: 1440})
 	d.open(page, "/ui/")
-	var killed, next string
-	out := d.run("kill-leader")
-	if _, err := fmt.Sscanf(out, "Killed the leader %s (kill -9 %d).\n%s", &killed, new(int), &next); err != nil {
-		t.Fatalf("read %q: %v", out, err)
-	}
-	page.waitForText("main", "The leader is "+next)
-	page.waitForText("#health", killed+" is down")
+	// kill-leader refuses while a node is down. If the node is back before the page has shown that, it kills again.
+	killed := "no node"
+	page.waitUntil("the failover", func() bool {
+		_, _ = fmt.Sscanf(d.run("kill-leader || true"), "Killed the leader %s", &killed)
+		hasNewLeader := hasTextJS("main", "The leader is n") + " && !" + hasTextJS("main", "The leader is "+killed)
+		return page.isTrue(hasNewLeader + " && " + hasTextJS("#health", killed+" is down"))
+	})
 	page.waitFor("a connection", "document.querySelector('#cut').hidden")
 	if *pagePictureDir != "" {
 		savePicture(t, *pagePictureDir, "failover", takePicture(page, chromedp.CaptureScreenshot()))

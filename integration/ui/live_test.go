@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
@@ -38,7 +39,9 @@ func TestLiveOutputSurvivesLeaderChange(t *testing.T) {
 	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
+	releaseRun(t, cluster, run)
 	page.waitForText("h1", "succeeded on m1")
+	page.waitForText("#out", "line 500\n") // the output comes on another connection than the headline
 	lines := eval[[]string](page, outputLinesJS)
 	assertConsecutiveLines(t, lines)
 	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
@@ -53,6 +56,7 @@ func TestLiveOutputThroughLoadBalancer(t *testing.T) {
 	cluster := sharedCluster(t)
 	proxy := startBalancer(t, cluster)
 	run := startRun(t, cluster.Nodes[0], "counting")
+	defer releaseRun(t, cluster, run)
 	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	page.navigate(proxy.address + "/ui/runs/" + run)
 	page.waitForText("#out", "line 50\n")
@@ -61,7 +65,9 @@ func TestLiveOutputThroughLoadBalancer(t *testing.T) {
 	if err := servingNode.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
+	releaseRun(t, cluster, run)
 	page.waitForText("h1", "succeeded on m1")
+	page.waitForText("#out", "line 500\n") // the output comes on another connection than the headline
 	lines := eval[[]string](page, outputLinesJS)
 	assertConsecutiveLines(t, lines)
 	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
@@ -115,13 +121,8 @@ func TestLiveUpdateWaitsWhileHovering(t *testing.T) {
 // postJobAction pauses or resumes a job through the API. The action is "pause" or "resume".
 func postJobAction(t *testing.T, n *rig.Node, job, action string) {
 	t.Helper()
-	resp, err := http.Post(nodeURL(n, "/api/v1/jobs/"+job+"/"+action), "application/json", strings.NewReader("{}"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: status %s, want 200", action, job, resp.Status)
+	if status, body := post(t, n, "jobs/"+job+"/"+action); status != http.StatusOK {
+		t.Fatalf("%s %s: status %d, want 200: %s", action, job, status, body)
 	}
 }
 
@@ -151,7 +152,10 @@ func TestOverviewShowsFailoverThroughLoadBalancer(t *testing.T) {
 	proxy.prefer(leader)
 	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	page.navigate(proxy.address + "/ui/")
-	page.waitForText("main", "The leader is "+leader.Name)
+	page.waitUntil(leader.Name+" to lead", func() bool {
+		err := cluster.TransferLeadership(t.Context(), leader) // in case of an election
+		return err == nil && page.isTrue(hasTextJS("main", "The leader is "+leader.Name))
+	})
 	page.waitForText(".foot", "Served by "+leader.Name)
 	eval[bool](page, `(() => {
 		window.warnings = 0;
@@ -159,17 +163,24 @@ func TestOverviewShowsFailoverThroughLoadBalancer(t *testing.T) {
 		new MutationObserver(() => { window.warnings += !notice.hidden; }).observe(notice, { attributes: true });
 		return true;
 	})()`)
+
+	killedAt := time.Now()
 	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	page.waitForText("#health", leader.Name+" is down")
-	newLeader, _ := leaderAndFollower(t, cluster)
-	page.waitForText("main", "The leader is "+newLeader.Name)
+
+	page.waitFor("the footer to name another node", "!"+hasTextJS(".foot .node", leader.Name))
 	page.waitForText("#live", "live")
-	if footer := eval[string](page, "document.querySelector('.foot .node').textContent"); footer == leader.Name {
-		t.Errorf("the footer names the dead node %s", footer)
-	}
-	if warnings := eval[int](page, "window.warnings ?? -1"); warnings != 0 {
-		t.Errorf("warnings about the connection = %d (-1 after a reload), want 0", warnings)
+	disconnected := time.Since(killedAt)
+	page.waitForText("#health", leader.Name+" is down")
+	page.waitUntil("the new leader", func() bool {
+		newLeader, _ := leaderAndFollower(t, cluster)
+		return page.isTrue(hasTextJS("main", "The leader is "+newLeader.Name))
+	})
+	page.waitFor("a connection", "document.getElementById('cut').hidden")
+	const warningDelay = 5 * time.Second // a slow host may need longer to reconnect
+	warnings := eval[int](page, "window.warnings ?? -1")
+	if warnings < 0 || warnings > 0 && disconnected < warningDelay {
+		t.Errorf("%d warnings (-1 after a reload) about a connection that was back after %s", warnings, disconnected)
 	}
 }

@@ -3,24 +3,25 @@
 package ui
 
 import (
-	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
-// jobsYAML defines jobs that together cover the features that the pages show. Its format arguments are a directory and,
-// twice, the URL of the webhook server.
+// jobsYAML defines jobs that together cover the features that the pages show. Its format arguments are the cluster's
+// directory and the URL of the webhook server. The jobs counting and backup can't end before releaseRun.
 const jobsYAML = `
 fine:
   schedule: '*/5 * * * * *'
@@ -41,7 +42,12 @@ counting:
   schedule: never
   group: web
   targets: m1
-  command: 'for i in $(seq 500); do printf "line "; sleep 0.02; echo $i; done' # updates may end within a line
+  command: | # updates may end within a line
+    for i in $(seq 500); do
+      printf "line "; sleep 0.01; echo $i
+      until [ $i -lt 100 ] || [ -e "$RELEASED/$SP_JOB_INSTANCE" ]; do sleep 0.1; done
+    done
+  env: {RELEASED: '%[1]s'}
 verbose:
   schedule: never
   group: web
@@ -59,7 +65,8 @@ backup:
   schedule: never
   group: web
   targets: m1
-  command: sleep 6
+  command: 'until [ -e "$RELEASED/$SP_JOB_INSTANCE" ]; do sleep 0.1; done'
+  env: {RELEASED: '%[1]s'}
 report:
   schedule: never
   group: web
@@ -75,7 +82,7 @@ patient:
   schedule: never
   group: web
   targets: '*'
-  command: 'echo begun; sleep 300'
+  command: 'echo begun; sleep 3600'
   parameters: {REASON: '[\w .-]*', COLOR: 'blue|green'}
   env: {REASON: '', COLOR: blue}
 uneven:
@@ -88,7 +95,7 @@ tried:
   group: web
   targets: m1
   command: 'rmdir "$HERE" || { mkdir "$HERE"; exit 3; }' # every second time it is ok
-  env: {HERE: '%s/tried'}
+  env: {HERE: '%[1]s/tried'}
   retry: {times: 1, delay: 2s}
   notify: [ops]
   heartbeat_url: http://127.0.0.1:9/secret
@@ -98,8 +105,8 @@ tried:
   targets: m3
   command: 'printf "\033[31m<script>alert(2)</script>\033[0m\007\377\n"'
 saltpeter_notify:
-  ops: {webhook: '%s'}
-  chat: {webhook: '%s/broken'}
+  ops: {webhook: '%[2]s'}
+  chat: {webhook: '%[2]s/broken'}
 `
 
 // startWebhookServer starts a server that accepts notifications on every path except /broken.
@@ -139,13 +146,13 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := rig.NewCluster(filepath.Join(dir, "c"), bin, 3, nil, "")
+		c, err := rig.NewCluster(filepath.Join(dir, "c"), bin, 3, nil, rig.GenerousTimeouts)
 		if err != nil {
 			t.Fatal(err)
 		}
 		webhooks := startWebhookServer()
 		cleanups = append(cleanups, webhooks.Close)
-		jobs := fmt.Appendf(nil, jobsYAML, dir, webhooks.URL, webhooks.URL)
+		jobs := fmt.Appendf(nil, jobsYAML, c.Dir, webhooks.URL)
 		if err := os.WriteFile(filepath.Join(c.Dir, "config", "more.yaml"), jobs, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -160,14 +167,13 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	ctx := t.Context()
 	if err := cachedCluster.WaitHealthy(ctx); err != nil {
 		t.Fatal(err)
 	}
 	// Runs that the previous test killed may take a moment to end, and a job can't be started while it is running.
 	for _, job := range []string{"patient", "counting", "tried"} {
-		err := rig.WaitFor(ctx, time.Minute, "the last run of "+job+" to end", func() error {
+		err := rig.Await(ctx, "the last run of "+job+" to end", func() error {
 			var unfinished struct{ Items []rig.Run }
 			err := cachedCluster.Get(ctx, "/runs?state=unfinished&job="+job, &unfinished)
 			if err != nil || len(unfinished.Items) == 0 {
@@ -185,8 +191,7 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 // initCluster starts the nodes, initializes the cluster and waits until a job has failed.
 func initCluster(t *testing.T, c *rig.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	ctx := t.Context()
 	for _, n := range c.Nodes {
 		n.Args = append(n.Args, c.JoinArgs()...)
 		if err := n.Start(); err != nil {
@@ -196,7 +201,7 @@ func initCluster(t *testing.T, c *rig.Cluster) {
 	if err := c.Nodes[0].Init(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err := rig.WaitFor(ctx, 2*time.Minute, "a job to have failed", func() error {
+	err := rig.Await(ctx, "a job to have failed", func() error {
 		var overview struct {
 			Failures int `json:"failures"`
 		}
@@ -212,26 +217,56 @@ func initCluster(t *testing.T, c *rig.Cluster) {
 
 func nodeURL(n *rig.Node, path string) string { return "http://" + n.Addr + ":8888" + path }
 
+// post sends a request without arguments to the API, and returns the response. It repeats the request while the cluster
+// has no leader.
+func post(t *testing.T, n *rig.Node, route string) (status int, body []byte) {
+	t.Helper()
+	key := rand.Text()
+	await.NoError(t, "an answer to "+route, func() error {
+		req, err := http.NewRequest(http.MethodPost, nodeURL(n, "/api/v1/"+route), strings.NewReader("{}"))
+		if err != nil {
+			return err
+		}
+		req.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {key}}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		status = resp.StatusCode
+		body, err = io.ReadAll(resp.Body)
+		if status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout {
+			return fmt.Errorf("%s: %s", resp.Status, body)
+		}
+		return err
+	})
+	return status, body
+}
+
 // startRun starts a manual run of job and returns the run's ID.
 func startRun(t *testing.T, n *rig.Node, job string) string {
 	t.Helper()
-	resp, err := http.Post(nodeURL(n, "/api/v1/jobs/"+job+"/runs"), "application/json", strings.NewReader("{}"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
+	status, body := post(t, n, "jobs/"+job+"/runs")
 	var run rig.Run
-	if err := json.NewDecoder(resp.Body).Decode(&run); err != nil || run.ID == "" {
-		t.Fatalf("start %s: %s, %v", job, resp.Status, err)
+	if err := json.Unmarshal(body, &run); err != nil || run.ID == "" {
+		t.Fatalf("start %s: status %d: %s", job, status, body)
 	}
 	return run.ID
+}
+
+// releaseRun lets a run of the job counting or backup go on to its end.
+func releaseRun(t *testing.T, c *rig.Cluster, run string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(c.Dir, run), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // waitForEnd waits until a run has ended.
 func waitForEnd(t *testing.T, c *rig.Cluster, id string) api.Run {
 	t.Helper()
 	var run api.Run
-	err := rig.WaitFor(t.Context(), pageTimeout, id+" to end", func() error {
+	err := rig.Await(t.Context(), id+" to end", func() error {
 		if err := c.Get(t.Context(), "/runs/"+id, &run); err != nil || run.Ended != 0 {
 			return err
 		}
@@ -251,17 +286,13 @@ func finishRun(t *testing.T, c *rig.Cluster, job string) api.Run {
 
 func killRun(t *testing.T, n *rig.Node, run string) {
 	t.Helper()
-	resp, err := http.Post(nodeURL(n, "/api/v1/runs/"+run+"/kill"), "application/json", strings.NewReader("{}"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = resp.Body.Close()
+	post(t, n, "runs/"+run+"/kill") // refused if the run has ended
 }
 
 // leaderAndFollower returns the leader and one of the other nodes.
 func leaderAndFollower(t *testing.T, c *rig.Cluster) (leader, follower *rig.Node) {
 	t.Helper()
-	leader, err := c.Leader(t.Context())
+	leader, err := c.WaitForLeader(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

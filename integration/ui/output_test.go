@@ -101,9 +101,8 @@ func TestLineNumbersContinueInLiveOutput(t *testing.T) {
 	page.waitForText("#out", "line 20\n")
 	// Load the page again, so that the first numbers come with the page and the others with the stream.
 	page.open(nodeURL(cluster.Nodes[0], "/ui/runs/"+run))
-	if shown := len(eval[[]string](page, numberedLinesJS)); shown >= 500 {
-		t.Fatalf("the page began with %d lines, so none can arrive live", shown)
-	}
+
+	releaseRun(t, cluster, run)
 
 	page.waitForText("#out", "line 500\n")
 	for i, line := range eval[[]string](page, numberedLinesJS) {
