@@ -145,7 +145,7 @@ func startCluster(
 // waitForMasters waits until the nodes have reached every master. A bridge needs a while to load Salt on a busy host.
 func (e *testEnv) waitForMasters() {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 2*time.Minute, "the masters to respond", func() error {
+	e.must(rig.Await(e.ctx, "the masters to respond", func() error {
 		var status api.Status
 		if err := e.cluster.Get(e.ctx, "/status", &status); err != nil {
 			return err
@@ -212,7 +212,7 @@ func (e *testEnv) stopAndVerify() {
 
 func (e *testEnv) leader() *rig.Node {
 	e.t.Helper()
-	n, err := e.cluster.Leader(e.ctx)
+	n, err := e.cluster.WaitForLeader(e.ctx)
 	e.must(err)
 	return n
 }
@@ -343,11 +343,43 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 // This is the short test that CI runs. It covers every target type while a leader and a master are killed.
 func TestSmokeOnSalt(t *testing.T) {
 	t.Parallel()
-	env := newTestEnvWithSettings(t, longPingTimeout, allTargetTypeJobs())
-	env.runPhase("all well", 20*time.Second, nil)
-	env.runPhase("the leader is killed", 15*time.Second, func() error {
-		return env.killAndRestart(env.leader(), 3*time.Second)
-	})
-	env.runPhase("a master is killed", 25*time.Second, func() error { return env.salt.Kill("m1") })
+	jobs := allTargetTypeJobs()
+	env := newTestEnvWithSettings(t, smokeTimeouts, jobs)
+	frequentJobs := slices.DeleteFunc(slices.Clone(jobs), func(j *rig.Job) bool { return j.Every > 15 })
+
+	env.waitForNextRuns("all well", frequentJobs)
+	env.must(env.killAndRestart(env.leader(), 3*time.Second))
+	env.waitForNextRuns("the leader was killed", frequentJobs)
+	env.must(env.salt.Kill("m1"))
+	env.waitForNextRuns("a master was killed", frequentJobs)
+	env.waitForRunsAfter(env.history.JobsActiveAt, jobs)
+
 	env.stopAndVerify()
+}
+
+// smokeTimeouts lets Salt be slow. No minion is down in the smoke test, so none of these limits has to expire.
+const smokeTimeouts = rig.GenerousTimeouts + "  ping_timeout: 5m\n  resolve_retry: 10m\n"
+
+// waitForNextRuns starts a manual run, and waits until each of the jobs has finished a new run.
+func (e *testEnv) waitForNextRuns(phase string, jobs []*rig.Job) {
+	e.t.Helper()
+	from := time.Now()
+	e.runPhase(phase, 0, nil)
+	e.waitForRunsAfter(from, jobs)
+}
+
+// waitForRunsAfter waits until each of the jobs has finished a run that was claimed after from.
+func (e *testEnv) waitForRunsAfter(from time.Time, jobs []*rig.Job) {
+	e.t.Helper()
+	from = from.Truncate(time.Millisecond) // as in the API
+	isNewResult := func(run rig.Run) bool { return run.Ended != nil && !run.Claimed.Before(from) }
+	for _, job := range jobs {
+		e.must(rig.Await(e.ctx, "a run of "+job.Name, func() error {
+			runs, err := rig.List[rig.Run](e.ctx, e.cluster, "/jobs/"+job.Name+"/runs")
+			if !slices.ContainsFunc(runs, isNewResult) {
+				return errors.Join(err, fmt.Errorf("none of its %d runs is new and finished", len(runs)))
+			}
+			return nil
+		}))
+	}
 }
