@@ -3,7 +3,6 @@
 package migration
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,11 +14,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // testHost is a host on which this implementation replaces the Python Saltpeter.
@@ -77,6 +76,7 @@ func TestMigrateFromPythonAndBack(t *testing.T) {
 		"--gossip-port", h.freePort())
 	h.waitFor("the same jobs in the same web UI", func() error { return h.sendViaOldUI(`{"subscribe":["tick"]}`) })
 	h.waitFor("documents of the new program", h.hasStartsBy("new"))
+	h.writeFile("switched", "")
 	h.waitFor("the old program's command to end by itself", h.fileExists("ended"))
 	h.waitFor("its lock to be free", func() error {
 		if _, err := os.Stat(filepath.Join(h.dir, "busy.lock")); err == nil {
@@ -105,7 +105,8 @@ func (h *testHost) writePythonConfig(python string) {
 tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', `+
 		`targets: m1, target_type: glob, command: echo hello}
 busy: {min: 0, hour: 0, dom: 1, mon: 1, dow: '*', targets: m1, target_type: glob, lockfile: %[1]s/busy.lock,
-       command: 'touch %[1]s/began; for i in $(seq 1 25); do echo line $i; sleep 1; done; touch %[1]s/ended'}
+       command: 'touch %[1]s/began; until [ -e %[1]s/switched ]; do echo line; sleep 1; done;
+         touch %[1]s/ended'}
 `, h.dir))
 	h.writeFile("etc/settings.yaml", fmt.Sprintf(`saltpeter_config:
   logdir: %[1]s/log
@@ -145,7 +146,7 @@ func (h *testHost) freePort() string {
 
 func (h *testHost) waitFor(description string, check func() error) {
 	h.t.Helper()
-	if err := rig.WaitFor(h.t.Context(), 2*time.Minute, description, check); err != nil {
+	if err := rig.Await(h.t.Context(), description, check); err != nil {
 		oldLog, _ := os.ReadFile(filepath.Join(h.dir, "old.log"))
 		newLog, _ := os.ReadFile(filepath.Join(h.dir, "new.log"))
 		h.t.Fatalf("%v\nold program's log:\n%s\nnew program's log:\n%s",
@@ -163,8 +164,7 @@ func (h *testHost) fileExists(name string) func() error {
 // sendViaOldUI connects to the WebSocket of the old web UI and sends request. Like the UI, it first waits for the
 // configuration and then for the status of the jobs.
 func (h *testHost) sendViaOldUI(request string) error {
-	ctx, cancel := context.WithTimeout(h.t.Context(), 10*time.Second)
-	defer cancel()
+	ctx := await.Context(h.t)
 	conn, _, err := websocket.Dial(ctx, "ws://"+h.uiAddr+"/ws", nil)
 	if err != nil {
 		return err

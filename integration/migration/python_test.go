@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // pythonSaltpeterVersion is the newest release of the Python Saltpeter with a working wrapper. The wrapper of 0.9.32
@@ -84,7 +86,7 @@ func (p *process) stop() error {
 	select {
 	case <-p.exited:
 		return nil
-	case <-time.After(30 * time.Second):
+	case <-time.After(await.Limit):
 		return fmt.Errorf("%s does not end", p.cmd)
 	}
 }

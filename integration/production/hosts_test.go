@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 var (
@@ -26,7 +28,7 @@ var (
 )
 
 // maxWait limits each wait.
-const maxWait = 90 * time.Second
+const maxWait = await.Limit
 
 // rig is the running deployment. Its T is that of the current scene.
 type rig struct {

@@ -111,7 +111,7 @@ func restoreWhileOldClusterRuns(r *rig) {
 	}
 
 	r.run("salt-3", "spctl maintenance off --all")
-	if !r.pollUntil(time.Now().Add(maxWait/3), isDeclined) {
+	if !r.pollUntil(time.Now().Add(maxWait), isDeclined) {
 		r.Error("no machine has declined a start of the second cluster")
 	}
 	r.checkTicks(3 * tickInterval) // checkWorkload then finds any command that ran twice

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 const (
@@ -131,7 +132,7 @@ func (e *testEnv) measureBurst(round int) (lastStart float64) {
 	}
 	e.writeJobs("burst", jobs)
 	var launched, started []float64
-	for _, run := range e.waitForRuns(name, burstJobs, time.Until(tick)+2*time.Minute) {
+	for _, run := range e.waitForRuns(name, burstJobs, time.Until(tick)+await.Limit) {
 		if run.State != "ok" || len(run.Machines) != 1 || run.Scheduled == nil || !run.Scheduled.Equal(tick) {
 			e.t.Errorf("%s is %s for %v on %d machines (%s), want ok for the tick on 1 machine",
 				run.ID, run.State, run.Scheduled, len(run.Machines), run.Text)

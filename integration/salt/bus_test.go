@@ -14,10 +14,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // eventListenerScript prints every event on a master's event bus as one line of JSON.
@@ -75,11 +75,7 @@ func recordBus(t *testing.T, salt *saltrig.Rig, master saltrig.Master) *busRecor
 		reader.Wait()
 		_ = cmd.Wait()
 	})
-	select {
-	case <-recorder.connected:
-	case <-time.After(2 * time.Minute):
-		t.Fatalf("timed out connecting to the event bus of %s", master.Name)
-	}
+	await.Receive(t, "the event bus of "+master.Name, recorder.connected)
 	return recorder
 }
 
@@ -99,7 +95,7 @@ type publishedLaunch struct {
 func (b *busRecorder) waitForLaunch(env *testEnv, run, machine string) publishedLaunch {
 	env.t.Helper()
 	var launch publishedLaunch
-	env.must(rig.WaitFor(env.ctx, 20*time.Second, "the launch on the bus", func() (err error) {
+	env.must(rig.Await(env.ctx, "the launch on the bus", func() (err error) {
 		launch, err = b.findLaunch(env.getTarget(run, machine).Launch)
 		return err
 	}))
@@ -161,7 +157,7 @@ func (e *testEnv) getTarget(run, machine string) rig.Target {
 func (e *testEnv) waitForState(run, machine string, states ...string) rig.Target {
 	e.t.Helper()
 	var target rig.Target
-	e.must(rig.WaitFor(e.ctx, 75*time.Second, run+" on "+machine+" to be "+strings.Join(states, " or "), func() error {
+	e.must(rig.Await(e.ctx, run+" on "+machine+" to be "+strings.Join(states, " or "), func() error {
 		target = e.getTarget(run, machine)
 		for _, state := range states {
 			if target.State == state {
@@ -185,7 +181,7 @@ func (e *testEnv) writeJobs(name string, jobs map[string]map[string]any) {
 	text, err := json.Marshal(jobs)
 	e.must(err)
 	e.must(os.WriteFile(filepath.Join(e.cluster.Dir, "config", name+".yaml"), text, 0o600))
-	e.must(rig.WaitFor(e.ctx, 30*time.Second, "active jobs", func() error {
+	e.must(rig.Await(e.ctx, "active jobs", func() error {
 		for job := range jobs {
 			var got struct{}
 			if err := e.cluster.Get(e.ctx, "/jobs/"+job, &got); err != nil {
@@ -210,7 +206,7 @@ func (e *testEnv) startRun(job string, machines ...string) (run string) {
 // waitForMinion waits until a minion that was restarted responds through master.
 func (e *testEnv) waitForMinion(master saltrig.Master, id string) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 3*time.Minute, id+" to respond", func() error {
+	e.must(rig.Await(e.ctx, id+" to respond", func() error {
 		return exec.CommandContext(e.ctx, filepath.Join(e.salt.Bin, "salt"), "-c", master.Conf, id, "test.ping").Run()
 	}))
 }

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // logEverything sets the most verbose log level on masters and minions.
@@ -126,7 +126,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 // job that is named marker.
 func (e *testEnv) plantMarker(marker string) {
 	e.t.Helper()
-	ctx, cancel := context.WithTimeout(e.ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(e.ctx, await.Limit)
 	defer cancel()
 	for _, master := range e.salt.Masters {
 		e.runSaltCommand(ctx, master, "salt", "--timeout=60", "m6", "cmd.run", "sleep 2; echo "+marker)
@@ -168,7 +168,7 @@ func (e *testEnv) assertMarkerOnDisk(marker string) {
 	}
 	for description, dir := range dirs {
 		// Logs are written a moment after the run has ended.
-		e.must(rig.WaitFor(e.ctx, 30*time.Second, "the marker in the "+description, func() error {
+		e.must(rig.Await(e.ctx, "the marker in the "+description, func() error {
 			found, _, err := newSearcher(marker).searchDir(dir)
 			if err == nil && len(found) == 0 {
 				return fmt.Errorf("no file in %s has it", dir)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // maxCatchUpDelay is how long after its minion is started a machine may take to start a job that it missed.
@@ -27,7 +28,7 @@ func TestCatchUpSurvivesLeaderKill(t *testing.T) {
 		"unreachable": "ignore", "catch_up": "1h",
 		"command": fmt.Sprintf("exec %s %s 100 0 0", env.cluster.Bin.TestCommand, env.cluster.ExecutionLogDir()),
 	}})
-	scheduled := env.waitForRuns("nightly", 1, time.Until(tick)+90*time.Second)[0]
+	scheduled := env.waitForRuns("nightly", 1, time.Until(tick)+await.Limit)[0]
 	for _, target := range scheduled.Machines {
 		wasOff := target.Machine == "m5" || target.Machine == "m6"
 		if wasOff != (target.State == "unreachable") {
@@ -41,7 +42,7 @@ func TestCatchUpSurvivesLeaderKill(t *testing.T) {
 	env.must(oldLeader.Start())
 	env.startMinionAndCheckCatchUp("mn05", "m5", scheduled.ID, 3)
 
-	env.must(env.cluster.WaitIdle(env.ctx, time.Minute))
+	env.must(env.cluster.WaitIdle(env.ctx, await.Limit))
 	executions, err := rig.ReadExecutions(env.cluster.ExecutionLogDir())
 	env.must(err)
 	starts := map[string]int{}

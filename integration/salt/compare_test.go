@@ -231,7 +231,7 @@ func (c *comparison) pingTargets() map[string]saltAnswer {
 
 // pingUntilAnswered repeats a ping while the master expects a running minion that is too busy to answer in time.
 func (c *comparison) pingUntilAnswered(master saltrig.Master, job *comparedJob) (returns map[string]any, err error) {
-	err = rig.WaitFor(c.ctx, time.Minute, "a ping of "+job.targets+" through "+master.Name, func() (err error) {
+	err = rig.Await(c.ctx, "a ping of "+job.targets+" through "+master.Name, func() (err error) {
 		returns, err = c.publish(master, job.saltOption, job.targets, "test.ping")
 		for id, value := range returns {
 			if value != true && id != c.off {
@@ -270,7 +270,7 @@ func (c *comparison) callUntil(
 	master saltrig.Master, minions []string, isDone func(id string, result any) bool, function ...string,
 ) error {
 	minions = slices.Clone(minions)
-	return rig.WaitFor(c.ctx, 2*time.Minute, function[0]+" through "+master.Name, func() error {
+	return rig.Await(c.ctx, function[0]+" through "+master.Name, func() error {
 		returns, err := c.publish(master, append([]string{"--list", strings.Join(minions, ",")}, function...)...)
 		minions = slices.DeleteFunc(minions, func(id string) bool { return isDone(id, returns[id]) })
 		if len(minions) > 0 {
@@ -325,7 +325,7 @@ func (c *comparison) activateJobs() {
 	}
 	c.writeJobs("compared", jobs)
 
-	c.must(rig.WaitFor(c.ctx, time.Minute, "the new targets", func() error {
+	c.must(rig.Await(c.ctx, "the new targets", func() error {
 		var active struct{ Targets []string }
 		if err := c.cluster.Get(c.ctx, "/jobs/compound", &active); err != nil {
 			return err
@@ -475,7 +475,7 @@ func (c *comparison) switchOn() {
 	c.must(c.salt.Start(c.minion(id).Name))
 	if c.isKeyDeleted {
 		for _, master := range c.salt.Masters {
-			c.must(rig.WaitFor(c.ctx, 2*time.Minute, "a pending key on "+master.Name, func() error {
+			c.must(rig.Await(c.ctx, "a pending key on "+master.Name, func() error {
 				_, err := os.Stat(filepath.Join(master.PKI, "minions_pre", id))
 				return err
 			}))

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/crash"
 	"github.com/syscollective/saltpeter/integration/rig"
@@ -99,7 +98,7 @@ func TestMinionRestartedBetweenPublishes(t *testing.T) {
 	pathOf := func(name string) string { return filepath.Join(env.cluster.Dir, name) }
 	waitForLines := func(name string, want int) {
 		t.Helper()
-		env.must(rig.WaitFor(env.ctx, time.Minute, fmt.Sprintf("%d lines in %s", want, name), func() error {
+		env.must(rig.Await(env.ctx, fmt.Sprintf("%d lines in %s", want, name), func() error {
 			text, err := os.ReadFile(pathOf(name))
 			if n := strings.Count(string(text), "\n"); n != want {
 				return fmt.Errorf("there are %d: %w", n, err)

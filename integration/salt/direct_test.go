@@ -19,7 +19,8 @@ import (
 const directJobsConfig = `
 alone:
   command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; echo "out of $SP_JOB_NAME" ; ` +
-	`echo err >&2; sleep 8; echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; exit 3'
+	`echo err >&2; until [ -e %[1]s.release ]; do sleep 0.2; done; ` +
+	`echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; exit 3'
   targets: 'm*'
   target_type: glob
   use_wrapper: false
@@ -31,7 +32,7 @@ alone:
   dow: '*'
   year: '2099'
 endless:
-  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 60; ` +
+  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 600; ` +
 	`echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s'
   targets: m1,m4
   target_type: list
@@ -45,7 +46,7 @@ endless:
   year: '2099'
   kill_grace: 2
 limited:
-  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 60'
+  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 600'
   targets: m2
   target_type: list
   use_wrapper: false
@@ -67,7 +68,7 @@ func TestDirectRunsWithoutWrapper(t *testing.T) {
 	logFile := filepath.Join(env.cluster.Dir, "alone.txt")
 	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "alone.yaml"),
 		fmt.Appendf(nil, directJobsConfig, logFile), 0o644))
-	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the jobs to be active", func() error {
+	env.must(rig.Await(env.ctx, "the jobs to be active", func() error {
 		var j struct{ Name string }
 		return env.cluster.Get(env.ctx, "/jobs/limited", &j)
 	}))
@@ -75,6 +76,7 @@ func TestDirectRunsWithoutWrapper(t *testing.T) {
 	runID := env.startDirectRun(logFile, "alone", numMinions)
 	env.t.Log("the leader is killed while the commands run")
 	env.must(env.killAndRestart(env.leader(), 2*time.Second))
+	env.must(os.WriteFile(logFile+".release", nil, 0o644))
 	env.assertRunResult(runID, "failed", numMinions, func(target rig.Target) bool {
 		const output = "out of alone\nerr" // Salt strips the trailing newline
 		return target.State == "failed" && target.Code != nil && *target.Code == 3 && !target.Presumed &&
@@ -102,7 +104,7 @@ func (e *testEnv) startDirectRun(logFile, job string, numMachines int) string {
 	e.t.Helper()
 	runID, err := e.operator.StartManualRun(e.ctx, job)
 	e.must(err)
-	e.must(rig.WaitFor(e.ctx, 20*time.Second, "the commands of "+runID+" to run", func() error {
+	e.must(rig.Await(e.ctx, "the commands of "+runID+" to run", func() error {
 		if started, _ := countExecutions(logFile, runID); started != numMachines {
 			return fmt.Errorf("%d of %d run", started, numMachines)
 		}
@@ -115,7 +117,7 @@ func (e *testEnv) startDirectRun(logFile, job string, numMachines int) string {
 // an exit code and satisfies targetOK.
 func (e *testEnv) assertRunResult(runID, wantState string, wantMachines int, targetOK func(rig.Target) bool) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 90*time.Second, "the end of "+runID, func() error {
+	e.must(rig.Await(e.ctx, "the end of "+runID, func() error {
 		var run rig.Run
 		if err := e.cluster.Get(e.ctx, "/runs/"+runID, &run); err != nil {
 			return err

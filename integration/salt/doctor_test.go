@@ -16,7 +16,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
@@ -57,7 +56,7 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 		}
 	}
 	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m5", "saltutil.refresh_pillar")
-	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the masters to know m5", func() error {
+	env.must(rig.Await(env.ctx, "the masters to know m5", func() error {
 		if text := env.runDoctor("m5")["m5"]; text != "" {
 			return errors.New(text)
 		}
@@ -144,7 +143,7 @@ func (e *testEnv) replaceMinionKey(i int) {
 		e.must(errors.Join(os.Remove(name), os.WriteFile(name, text, 0o400)))
 	}
 	e.must(e.salt.Start(minion.Name))
-	e.must(rig.WaitFor(e.ctx, time.Minute, "the new key to be denied", func() error {
+	e.must(rig.Await(e.ctx, "the new key to be denied", func() error {
 		for _, master := range e.salt.Masters {
 			if _, err := os.Stat(filepath.Join(master.PKI, "minions_denied", minion.ID)); err != nil {
 				return err

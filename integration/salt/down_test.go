@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 const (
@@ -65,7 +66,7 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 		"command": fmt.Sprintf("exec %s %s 100 %g 0",
 			e.cluster.Bin.TestCommand, e.cluster.ExecutionLogDir(), commandSeconds),
 	}})
-	run := e.waitForRuns(name, 1, time.Until(tick)+90*time.Second)[0]
+	run := e.waitForRuns(name, 1, time.Until(tick)+await.Limit)[0]
 	executions, err := rig.ReadExecutions(e.cluster.ExecutionLogDir())
 	e.must(err)
 	var lastStart, lastEnd time.Time

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
@@ -42,7 +41,7 @@ func TestFollowTwoHundredMachines(t *testing.T) {
 		env.startSimulatedWrapper(launch, i)
 	}
 	// The silent machines keep the run unfinished, so these results must be printed while it runs.
-	env.must(rig.WaitFor(env.ctx, 2*time.Minute, "the results of the machines that answer", func() error {
+	env.must(rig.Await(env.ctx, "the results of the machines that answer", func() error {
 		return follower.checkStates(numSilent + 1)
 	}))
 	env.setSilenceToPing("5s")
@@ -156,7 +155,7 @@ func (f followProcess) checkStates(first int) error {
 // waitForJobLaunch waits until the launch of job's newest run appears on one of the buses, and returns it.
 func waitForJobLaunch(env *testEnv, buses []*busRecorder, job string) (launch publishedLaunch) {
 	env.t.Helper()
-	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the launch of "+job, func() error {
+	env.must(rig.Await(env.ctx, "the launch of "+job, func() error {
 		runs, err := rig.List[rig.Run](env.ctx, env.cluster, "/jobs/"+job+"/runs")
 		if err != nil || len(runs) == 0 {
 			return fmt.Errorf("there is no run: %w", err)

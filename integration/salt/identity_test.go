@@ -18,13 +18,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -127,14 +127,14 @@ func (p *pendingLaunch) assertWrapperRejected(name, machine string, identity []s
 		p.t.Fatalf("%s: %v: %s", name, err, out)
 	}
 	logFile := filepath.Join(stateDir, "wrapper.log")
-	p.must(rig.WaitFor(p.ctx, 10*time.Second, name+" to be refused", func() error {
+	p.must(rig.Await(p.ctx, name+" to be refused", func() error {
 		text, err := os.ReadFile(logFile)
 		if err == nil && (!strings.Contains(string(text), "refused") || !strings.Contains(string(text), wantReason)) {
 			err = fmt.Errorf("its log is %q", text)
 		}
 		return err
 	}))
-	p.must(rig.WaitFor(p.ctx, 5*time.Second, name+" to end", func() error {
+	p.must(rig.Await(p.ctx, name+" to end", func() error {
 		if out, err := exec.CommandContext(p.ctx, "pgrep", "-f", stateDir).Output(); err == nil {
 			return fmt.Errorf("process %s", out)
 		}
@@ -162,8 +162,8 @@ func TestReplayedHelloIsRejected(t *testing.T) {
 			t.Errorf("response to the replayed hello at %s = %+v, want a final \"identity refused\"", url, resp)
 		}
 		conn.mustSend(&wire.Message{Type: wire.TypeStart, Ask: 1})
-		if resp, err := conn.receive(); err == nil {
-			t.Errorf("start after the replay at %s = %+v, want the connection closed", url, resp)
+		if resp, err := conn.receive(); err == nil || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("start after the replay at %s = %+v, %v, want the connection closed", url, resp, err)
 		}
 	}
 	originalConn.mustSend(hello)
@@ -258,7 +258,7 @@ func (c *wrapperConn) mustReceive() *wire.Message {
 
 // receive returns the next message, or an error if the node has closed the connection.
 func (c *wrapperConn) receive() (*wire.Message, error) {
-	ctx, cancel := context.WithTimeout(c.env.ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(c.env.ctx, await.Limit)
 	defer cancel()
 	_, b, err := c.ws.Read(ctx)
 	if err != nil {

@@ -146,7 +146,7 @@ func stampCommand(file string) string { return "date +%s%N >> " + file }
 // waitForStamps waits until file has exactly count lines from stampCommand, and returns the latest of their times.
 func waitForStamps(e *testEnv, file string, count int) time.Time {
 	var stamps []string
-	e.must(rig.WaitFor(e.ctx, 3*time.Minute, "the commands", func() error {
+	e.must(rig.Await(e.ctx, "the commands", func() error {
 		text, _ := os.ReadFile(file) // it is missing until the first command
 		if stamps = strings.Fields(string(text)); len(stamps) != count {
 			return fmt.Errorf("%d have run, want %d", len(stamps), count)
@@ -170,7 +170,7 @@ func (f *largeFleet) measureSaltCall(e *testEnv) time.Duration {
 // waitUntilIdle waits until Salt has had no job or return for two seconds. It returns all events so far.
 func (f *largeFleet) waitUntilIdle(e *testEnv) (events []byte) {
 	count, changedAt := -1, time.Now()
-	e.must(rig.WaitFor(e.ctx, 3*time.Minute, "Salt to be idle", func() error {
+	e.must(rig.Await(e.ctx, "Salt to be idle", func() error {
 		events = f.bus.contents()
 		if now := bytes.Count(events, []byte(`"salt/job/`)); now != count {
 			count, changedAt = now, time.Now()

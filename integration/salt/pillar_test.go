@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
@@ -83,7 +82,7 @@ func TestPillarSecrets(t *testing.T) {
 
 	// The control word shows that the search would find a result in each place.
 	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "--timeout=60", "m1", "test.echo", control)
-	env.must(rig.WaitFor(env.ctx, time.Minute, "the control word on the event bus", func() error {
+	env.must(rig.Await(env.ctx, "the control word on the event bus", func() error {
 		if !bytes.Contains(events.contents(), []byte(`"return": "`+control)) {
 			return fmt.Errorf("no event has %s", control)
 		}
@@ -98,7 +97,7 @@ func TestPillarSecrets(t *testing.T) {
 		filepath.Dir(returnerFile),
 	}
 	for _, dir := range stores {
-		env.must(rig.WaitFor(env.ctx, time.Minute, "the control word in "+dir, func() error {
+		env.must(rig.Await(env.ctx, "the control word in "+dir, func() error {
 			if found, _, err := newSearcher(control).searchDir(dir); len(found) == 0 {
 				return fmt.Errorf("it is not there (%w)", err)
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // isolateHostScript isolates the host from the commands in quickstart.md. It covers the directories that they write to
@@ -170,7 +171,7 @@ func stopNodes(t *testing.T) {
 			if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 				t.Error(err)
 			}
-			deadline := time.Now().Add(20 * time.Second)
+			deadline := time.Now().Add(await.Limit)
 			for syscall.Kill(pid, 0) == nil && !hasExited(procDir) {
 				if time.Now().After(deadline) {
 					t.Errorf("node process %d did not exit", pid)

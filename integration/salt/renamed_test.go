@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
@@ -29,14 +28,17 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 		command := `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(env.cluster.Dir, "ran") + commandSuffix
 		return map[string]any{"schedule": schedule, "targets": "m[2-9]", "target_type": "glob", "command": command}
 	}
+	releaseFile := filepath.Join(env.cluster.Dir, "release")
 	env.writeJobs("renamed", map[string]map[string]any{
-		"queue": newJob("*/5 * * * * *", ""), "long": newJob("@yearly", "; sleep 30"),
+		"queue": newJob("*/5 * * * * *", ""),
+		"long":  newJob("@yearly", "; until [ -e "+releaseFile+" ]; do sleep 0.2; done"),
 	})
 	env.waitForExecutions("queue", "m2", 2)
 	longRun := env.startRun("long")
 	env.waitForState(longRun, "m2", "started")
 	env.renameMinion(env.salt.Minions[1], "m7")
 	env.waitForExecutions("queue", "m7", 4)
+	env.must(os.WriteFile(releaseFile, nil, 0o644))
 	target := env.waitForState(longRun, "m2", "ok", "failed", "lost", "not-started", "unreachable")
 	if target.State != "ok" {
 		t.Errorf("target of the long command = %+v, want ok", target)
@@ -57,7 +59,7 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 // waitForExecutions waits until job has executed at least minRuns times under the given machine name.
 func (e *testEnv) waitForExecutions(job, machine string, minRuns int) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 2*time.Minute, job+" to run on "+machine, func() error {
+	e.must(rig.Await(e.ctx, job+" to run on "+machine, func() error {
 		text, err := os.ReadFile(filepath.Join(e.cluster.Dir, "ran"))
 		n := 0
 		for line := range bytes.Lines(text) {

@@ -129,7 +129,7 @@ func (e *testEnv) checkPwshTimeoutAndKill() {
 // waitForPIDFile returns the process ID that a command writes to the named file in the cluster's directory.
 func (e *testEnv) waitForPIDFile(name string) (pid int) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 30*time.Second, name+" to be written", func() error {
+	e.must(rig.Await(e.ctx, name+" to be written", func() error {
 		text, err := os.ReadFile(filepath.Join(e.cluster.Dir, name))
 		if err != nil {
 			return err

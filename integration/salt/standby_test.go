@@ -15,6 +15,7 @@ import (
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // setStandbyWrappers turns the waiting_wrappers setting on or off.
@@ -166,7 +167,7 @@ func TestStandbyWrapperStopsAfterNodegroupIsRedefined(t *testing.T) {
 const heldStandbyScript = `#!/bin/sh
 if [ "$1" = wait ]; then
   echo "$3" >> %[1]s/held
-  for i in $(seq 200); do [ -e %[1]s/go ] || sleep 0.1; done
+  until [ -e %[1]s/go ]; do sleep 0.1; done
 fi
 exec %[2]s "$@"
 `
@@ -185,7 +186,7 @@ func TestMachineThatLosesRoleWhileItsWrapperStartsRunsNothing(t *testing.T) {
 		"schedule": scheduleAt(now.Add(25 * time.Second)), "command": env.loggingCommand(), "wrapper_path": script,
 		"targets": "m* and not G@duty:none", "target_type": "compound",
 	}})
-	env.must(rig.WaitFor(env.ctx, time.Minute, "the wrapper of m1", func() error {
+	env.must(rig.Await(env.ctx, "the wrapper of m1", func() error {
 		if held, err := os.ReadFile(filepath.Join(dir, "held")); !bytes.Contains(held, []byte("m1\n")) {
 			return errors.Join(err, errors.New("it hasn't been started"))
 		}
@@ -205,7 +206,7 @@ func TestMachineThatLosesRoleWhileItsWrapperStartsRunsNothing(t *testing.T) {
 func (e *testEnv) assertScheduledRunsExecuteOn(job string, from time.Time, count int, machines ...string) {
 	e.t.Helper()
 	var runs []rig.Run
-	e.must(rig.WaitFor(e.ctx, time.Until(from)+2*time.Minute, "runs of "+job, func() (err error) {
+	e.must(rig.WaitFor(e.ctx, time.Until(from)+await.Limit, "runs of "+job, func() (err error) {
 		if runs, err = rig.List[rig.Run](e.ctx, e.cluster, "/jobs/"+job+"/runs"); err != nil {
 			return err
 		}

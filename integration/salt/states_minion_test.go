@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 )
@@ -40,7 +39,7 @@ func (e *stateEnv) restartMinionWith(name, settings string) {
 // waitForPing waits until the minion answers.
 func (e *stateEnv) waitForPing(id string) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 2*time.Minute, id+" to answer", func() error {
+	e.must(rig.Await(e.ctx, id+" to answer", func() error {
 		program := filepath.Join(e.salt.Bin, "salt")
 		return exec.CommandContext(e.ctx, program, "-c", e.salt.Masters[0].Conf, "-t", "60", id, "test.ping").Run()
 	}))
@@ -111,7 +110,7 @@ func TestNothingStartsInBlackout(t *testing.T) {
 	waitForFrequentRun := func(state, text string) {
 		t.Helper()
 		after := env.newestRun("frequent")
-		env.must(rig.WaitFor(env.ctx, 2*time.Minute, "a run that is "+state, func() error {
+		env.must(rig.Await(env.ctx, "a run that is "+state, func() error {
 			runs, err := rig.List[rig.Run](env.ctx, env.cluster, "/jobs/frequent/runs")
 			for _, run := range runs {
 				if run.ID <= after || run.State == "running" || run.State == "pending" {

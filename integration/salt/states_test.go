@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/integration/rig"
@@ -143,7 +142,7 @@ func (e *stateEnv) startBlocking(start func()) (release func()) {
 	hold, began := filepath.Join(e.dir, "web-1", "hold"), filepath.Join(e.dir, "web-1", "began")
 	e.must(errors.Join(os.WriteFile(hold, nil, 0o644), os.RemoveAll(began)))
 	start()
-	e.must(rig.WaitFor(e.ctx, time.Minute, "the blocking state", func() error {
+	e.must(rig.Await(e.ctx, "the blocking state", func() error {
 		_, err := os.Stat(began)
 		return err
 	}))
@@ -158,7 +157,7 @@ func (e *stateEnv) startBlocking(start func()) (release func()) {
 // waitForStateRuns waits until Salt knows of the given number of active or waiting state runs on web-1.
 func (e *stateEnv) waitForStateRuns(want int) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, time.Minute, "the state runs", func() error {
+	e.must(rig.Await(e.ctx, "the state runs", func() error {
 		jobs, err := filepath.Glob(filepath.Join(e.salt.Dir, "mn01", "cache", "proc", "*"))
 		found := 0
 		for _, job := range jobs {
@@ -287,7 +286,7 @@ func TestStatesManual(t *testing.T) {
 	jobs = strings.Replace(jobs, "splay: 20m", "splay: 2s", 1)
 	jobs = regexp.MustCompile(`schedule: '.*'`).ReplaceAllString(jobs, "schedule: never")
 	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "manual.yaml"), []byte(jobs), 0o644))
-	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the jobs", func() error {
+	env.must(rig.Await(env.ctx, "the jobs", func() error {
 		return env.cluster.Get(env.ctx, "/jobs/orchestrate", new(api.Job))
 	}))
 	// On a real master, the minion and the master share their configuration directory.

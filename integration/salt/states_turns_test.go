@@ -28,7 +28,7 @@ func (e *stateEnv) ledger() string {
 // waitUntilJobWaits waits until the state job on web-1 has reported that it waits for another state run.
 func (e *stateEnv) waitUntilJobWaits(run string) {
 	e.t.Helper()
-	e.must(rig.WaitFor(e.ctx, 2*time.Minute, run+" to wait", func() error {
+	e.must(rig.Await(e.ctx, run+" to wait", func() error {
 		processes, err := filepath.Glob("/proc/[0-9]*")
 		for _, process := range processes {
 			environment, _ := os.ReadFile(process + "/environ")

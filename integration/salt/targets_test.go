@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
@@ -22,7 +21,7 @@ import (
 func (e *testEnv) waitForRunEnd(runID string) finishedRun {
 	e.t.Helper()
 	var run finishedRun
-	e.must(rig.WaitFor(e.ctx, 2*time.Minute, runID+" to end", func() error {
+	e.must(rig.Await(e.ctx, runID+" to end", func() error {
 		if err := e.cluster.Get(e.ctx, "/runs/"+runID, &run.Run); err != nil {
 			return err
 		}

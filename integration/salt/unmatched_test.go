@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
@@ -72,7 +71,7 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 	}
 	// Refresh the cache, as the unmatched target's message advises.
 	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m1", "saltutil.refresh_pillar")
-	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the masters to know better", func() error {
+	env.must(rig.Await(env.ctx, "the masters to know better", func() error {
 		var matched struct {
 			Machines []struct{ Machine string }
 		}
@@ -137,7 +136,7 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	// The refusal stays in doubt until the leader's next health check finds the master again.
 	env.must(env.cluster.Nodes[0].Start())
 	for _, job := range []string{"group", "any"} {
-		env.must(rig.WaitFor(env.ctx, time.Minute, "m2 to leave "+job, func() error {
+		env.must(rig.Await(env.ctx, "m2 to leave "+job, func() error {
 			if run := env.waitForRunEnd(env.startRun(job)); run.State != "no-targets" {
 				return fmt.Errorf("%s is %s", run.ID, run.State)
 			}

@@ -231,11 +231,7 @@ func (e *testEnv) caughtUpCheck(ctx context.Context) func() error {
 }
 
 func (e *testEnv) killLeader(ctx context.Context) error {
-	var leader *rig.Node
-	err := rig.WaitFor(ctx, time.Minute, "a leader", func() (err error) {
-		leader, err = e.cluster.Leader(ctx)
-		return err
-	})
+	leader, err := e.cluster.WaitForLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -305,7 +301,7 @@ func (e *testEnv) fillDisk(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := rig.WaitFor(ctx, 2*time.Minute, "the server to find its disk full", readOnlyCheck(true)); err != nil {
+	if err := rig.Await(ctx, "the server to find its disk full", readOnlyCheck(true)); err != nil {
 		return err
 	}
 	e.logf("its indices are read-only")
@@ -314,5 +310,5 @@ func (e *testEnv) fillDisk(ctx context.Context) error {
 	if err := errors.Join(err, e.disk.removeBallast()); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, 2*time.Minute, "the server to find room again", readOnlyCheck(false))
+	return rig.Await(ctx, "the server to find room again", readOnlyCheck(false))
 }

@@ -10,10 +10,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // maxWait is how long a test waits for any one condition, by the guest's clock.
-const maxWait = time.Minute
+const maxWait = await.Limit
 
 // TestMain refuses to run any test outside the guest. The host may only list them.
 func TestMain(m *testing.M) {

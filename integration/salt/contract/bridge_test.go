@@ -17,6 +17,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -177,8 +178,7 @@ func findBridgePID(t *testing.T, rig *saltrig.Rig) int {
 
 func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig) {
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
+		ctx := await.Context(t)
 		id := saltpeter.LaunchIDAt(time.Now())
 		publication := &saltclient.Publication{
 			ID:       id,
@@ -237,15 +237,11 @@ func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	deadline := time.Now().Add(10 * time.Second)
-	for {
+	await.NoError(t, "the new nodegroup", func() error {
 		got, err := bridge.Resolve(t.Context(), group)
-		if err == nil && slices.Equal(got.Minions, []string{"mn02"}) {
-			return
+		if err == nil && !slices.Equal(got.Minions, []string{"mn02"}) {
+			err = fmt.Errorf("it has %v, want mn02", got.Minions)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("Resolve after the nodegroup was added = %+v, %v, want mn02", got, err)
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return err
+	})
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/wsgateway"
@@ -61,7 +62,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 			"ping_timeout":     2,
 		},
 		"hello": newJob(env.wrapperPath, "sleep 0.3; echo done by $PPID"),
-		"long":  newJob(env.wrapperPath, "sleep 6; echo done"),
+		"long":  newJob(env.wrapperPath, "until rm "+env.wrapperPath+".release; do sleep 0.2; done"),
 	})
 	err = errors.Join(
 		err,
@@ -217,7 +218,7 @@ func (l testLauncher) Publish(
 func (n *testNode) startRun(t *testing.T, job string, machines ...string) string {
 	t.Helper()
 	var run client.Answer[api.Run]
-	waitFor(t, "the start of "+job, 20*time.Second, func() (err error) {
+	await.NoError(t, "the start of "+job, func() (err error) {
 		run, err = n.client.Start(t.Context(), client.Start{Job: job, Machines: machines})
 		return err
 	})
@@ -228,7 +229,7 @@ func (n *testNode) startRun(t *testing.T, job string, machines ...string) string
 func (n *testNode) waitForResults(t *testing.T, run string) map[string]api.Machine {
 	t.Helper()
 	results := map[string]api.Machine{}
-	waitFor(t, "the end of "+run, 40*time.Second, func() error {
+	await.NoError(t, "the end of "+run, func() error {
 		list, err := n.client.Machines(t.Context(), run, nil, 100)
 		if err != nil {
 			return err
@@ -246,19 +247,6 @@ func (n *testNode) waitForResults(t *testing.T, run string) map[string]api.Machi
 		return nil
 	})
 	return results
-}
-
-func waitFor(t *testing.T, description string, timeout time.Duration, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(timeout); ; <-time.After(50 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s: %v", description, err)
-		}
-	}
 }
 
 func (n *testNode) testRun(t *testing.T, useModule bool) {
@@ -299,7 +287,7 @@ func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
 		n.useModule = useModule
 		minion := n.salt.Minions[2]
 		run := n.startRun(t, "long", minion.ID)
-		waitFor(t, "the command", 20*time.Second, func() error {
+		await.NoError(t, "the command", func() error {
 			got, err := n.client.Machine(t.Context(), run, minion.ID)
 			if err == nil && got.Value.State != "started" {
 				err = errors.New(got.Value.State)
@@ -311,6 +299,9 @@ func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
 			stop = n.salt.Stop
 		}
 		if err := errors.Join(stop(minion.Name), n.salt.Start(minion.Name)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(n.salt.wrapperPath+".release", nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if got := n.waitForResults(t, run)[minion.ID]; got.State != "ok" || got.Presumed {

@@ -4,14 +4,16 @@ package saltrig
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestRigRunsCommandsAndCleansUp(t *testing.T) {
@@ -21,8 +23,7 @@ func TestRigRunsCommandsAndCleansUp(t *testing.T) {
 	if rig.Minions[0].ID != unusualID || rig.Minions[1].ID != "mn02" || len(rig.Masters) != 1 {
 		t.Fatalf("rig = %+v, want 1 master and minions with the custom ID and mn02", rig)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+	ctx := await.Context(t)
 	out, err := rig.Call(ctx, rig.Minions[0], "grains.get", "id")
 	var got struct{ Local string }
 	if err == nil {
@@ -94,16 +95,12 @@ func TestRigEndsWithItsTest(t *testing.T) {
 // waitForCleanup waits until a rig's directory is gone, along with every process that has it on its command line.
 func waitForCleanup(t *testing.T, dir string) {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for {
+	await.NoError(t, "the rig to be cleaned up", func() error {
 		_, err := os.Stat(dir)
 		pids, _ := exec.Command("pgrep", "-f", dir+"/").Output()
-		if os.IsNotExist(err) && len(pids) == 0 {
-			return
+		if !os.IsNotExist(err) || len(pids) > 0 {
+			return fmt.Errorf("the directory is gone: %t, processes: %s", os.IsNotExist(err), pids)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the rig was not cleaned up: Stat(dir) error %v, processes %s", err, pids)
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return nil
+	})
 }
