@@ -90,7 +90,7 @@ func newDamageTrial(t *testing.T, role string) *damageTrial {
 	t.Helper()
 	d := startDamageTrial(t, role)
 	d.wantOutput = d.command("sh", "-c", reportCommand)
-	d.spctl(d.victim, 0, "start", "report", "--follow")
+	d.runToCompletion(d.victim, "report", "report")
 	d.waitFor("a snapshot", func(context.Context) (bool, error) {
 		found, err := filepath.Glob(d.dataDir(d.victim) + "/raft/snapshots/*[0-9]")
 		return len(found) > 0, err

@@ -61,7 +61,7 @@ type testNode struct {
 // TestMain raises the parallelism regardless of the number of cores, because the clusters spend most of their time
 // waiting.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil {
+	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
 	dir, err := os.MkdirTemp("", "sp-form-bin.")

@@ -99,21 +99,26 @@ func (b *browser) newTab(t *testing.T, mode displayMode) *tab {
 	if err := chromedp.Listen(ctx, p.recordError); err != nil {
 		t.Fatal(err)
 	}
-	scheme := "light"
-	if mode.dark {
-		scheme = "dark"
-	}
 	sendCommand(p, log.Enable, cdp.Empty{})
 	sendCommand(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{
 		Width: mode.width, Height: 900, DeviceScaleFactor: 1, Mobile: mode.width < 800,
 	})
 	sendCommand(p, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Europe/Zurich"})
-	sendCommand(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
-	})
+	p.setDarkMode(mode.dark)
 	sendCommand(p, emulation.SetScriptExecutionDisabled,
 		emulation.SetScriptExecutionDisabledParams{Value: mode.noScript})
 	return p
+}
+
+func (p *tab) setDarkMode(dark bool) {
+	p.t.Helper()
+	scheme := "light"
+	if dark {
+		scheme = "dark"
+	}
+	sendCommand(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+	})
 }
 
 // sendCommand sends a DevTools protocol command to the tab.

@@ -96,9 +96,7 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 	}
 	for _, mode := range []displayMode{
 		{width: 1440},
-		{width: 1440, dark: true},
 		{width: 390},
-		{width: 390, dark: true},
 		{width: 1440, noScript: true},
 		{width: 390, noScript: true},
 	} {
@@ -113,9 +111,15 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 				if mode.noScript { // axe-core needs JavaScript
 					continue
 				}
-				if found := axeViolations(page, string(axe)); found != "" {
+				eval[bool](page, string(axe)+"; true")
+				if found := axeViolations(page, "undefined"); found != "" {
 					t.Errorf("%s has accessibility violations: %s", path, found)
 				}
+				page.setDarkMode(true) // changes only colors
+				if found := axeViolations(page, "['color-contrast', 'link-in-text-block']"); found != "" {
+					t.Errorf("%s has accessibility violations in dark mode: %s", path, found)
+				}
+				page.setDarkMode(false)
 				page.assertNoErrors()
 			}
 		})
@@ -123,14 +127,13 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 }
 
 // axeViolations opens all collapsed sections and popovers, runs the axe-core accessibility checker, and returns its
-// findings as text.
-func axeViolations(page *tab, axe string) string {
+// findings as text. rulesJS is a JavaScript expression for the rules to check, or "undefined" for all rules.
+func axeViolations(page *tab, rulesJS string) string {
 	page.t.Helper()
 	return eval[string](page, `(async () => {
 		for (const d of document.querySelectorAll('details')) d.open = true;
 		for (const b of document.querySelectorAll('[popover]')) { b.popover = null; b.style.display = 'block'; }
-		`+axe+`;
-		const { violations } = await axe.run(document, { resultTypes: ['violations'] });
+		const { violations } = await axe.run(document, { resultTypes: ['violations'], runOnly: `+rulesJS+` });
 		return violations.map((v) => v.id + ': ' + v.help + '\n' + `+
 		`v.nodes.map((n) => '  ' + n.html.slice(0, 200) + ' ' + (n.any[0]?.message ?? ''))`+
 		`.slice(0, 5).join('\n')).join('\n');
