@@ -35,6 +35,7 @@ func (tc *testCluster) tokenClient(i int, token string) *client.Client {
 // newClusterWithAuth starts and initializes a three-node cluster that requires tokens.
 func newClusterWithAuth(t *testing.T) *testCluster {
 	tc := newTestCluster(t)
+	tc.useLongTimeouts() // a node that has lost its leader accepts a revoked token for reads
 	path := tc.dir + "/config/jobs.yaml"
 	text, err := os.ReadFile(path)
 	if err != nil {

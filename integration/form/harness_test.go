@@ -19,7 +19,6 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
-	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/wrapper" // likewise
 )
 
@@ -220,8 +219,8 @@ func (tc *testCluster) cleanup() {
 // waitFor calls check until it returns true. If that never happens, it fails the test with the last error.
 func (tc *testCluster) waitFor(description string, check func(ctx context.Context) (bool, error)) {
 	tc.t.Helper()
-	ctx := await.Context(tc.t)
-	err := rig.Await(tc.t.Context(), description, func() error {
+	ctx := tc.t.Context()
+	err := rig.Await(ctx, description, func() error {
 		isDone, err := check(ctx)
 		if isDone {
 			return nil
@@ -242,7 +241,8 @@ func (tc *testCluster) waitHealthy(i int) (leader int) {
 		last = got.Value
 		// A node that has just started does not know the leader's name yet.
 		knowsLeaderName := strings.HasPrefix(last.Leader, "n")
-		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && knowsLeaderName, err
+		isHealthy := err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1
+		return isHealthy && knowsLeaderName, cmp.Or(err, fmt.Errorf("n%d sees %+v", i, last))
 	})
 	if _, err := fmt.Sscanf(last.Leader, "n%d", &leader); err != nil {
 		tc.t.Fatalf("leader = %q, want a name like n1", last.Leader)
