@@ -58,6 +58,9 @@ func (ch *chain) activateCatchUpEdit(ctx context.Context) error {
 	if err := ch.cluster.WriteConfig(); err != nil {
 		return err
 	}
+	if err := ch.cluster.ReloadConfig(ctx); err != nil {
+		return err
+	}
 	return rig.Await(ctx, "the edit of "+jobCatchUp, func() error {
 		var job struct {
 			Command string `json:"command"`

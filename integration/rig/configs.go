@@ -59,6 +59,12 @@ func (c *Cluster) CheckActiveVersion(ctx context.Context, job string, version in
 	return nil
 }
 
+// ReloadConfig makes the leader read its files now, and not with one of its next polls.
+func (c *Cluster) ReloadConfig(ctx context.Context) error {
+	_, err := c.requestWithRetry(ctx, http.MethodPost, "/config/reload", nil, nil)
+	return err
+}
+
 // TransferLeadership transfers leadership to n, retrying until n is the leader.
 func (c *Cluster) TransferLeadership(ctx context.Context, n *Node) error {
 	return Await(ctx, n.Name+" to lead", func() error {
