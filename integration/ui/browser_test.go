@@ -245,9 +245,24 @@ func (p *tab) click(selector string) {
 	p.waitFor("one can click "+selector,
 		fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled",
 			selector))
-	center := p.hover(selector)
-	p.runActions(chromedp.MouseClickXY(center[0], center[1]))
+	p.waitUntil("a click that hits "+selector, func() bool {
+		center := p.hover(selector)
+		eval[bool](p, fmt.Sprintf(cancelMissedClickJS, selector))
+		p.runActions(chromedp.MouseClickXY(center[0], center[1]))
+		return !p.isTrue("window.hasClickMissed")
+	})
 }
+
+// cancelMissedClickJS cancels the next click if the element for the given selector has moved away, as it does when a
+// notice appears above it.
+const cancelMissedClickJS = `addEventListener('click', (e) => {
+	const { left, right, top, bottom } = document.querySelector(%q).getBoundingClientRect();
+	window.hasClickMissed = e.x < left - 1 || e.x > right + 1 || e.y < top - 1 || e.y > bottom + 1;
+	if (window.hasClickMissed) {
+		e.preventDefault();
+		e.stopImmediatePropagation();
+	}
+}, { capture: true, once: true }), window.hasClickMissed = false`
 
 // centerOf scrolls an element into view and returns the x and y coordinates of its center.
 func (p *tab) centerOf(selector string) []float64 {
