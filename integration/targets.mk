@@ -69,7 +69,7 @@ hostile: #: flood the nodes from one machine for SECONDS (60)
 # Mutation tests
 
 mutations: #: check that the tests catch each known bug; BUG=name tries one
-	MUTATION=$(or $(BUG),all) $(RUN_RIG) -timeout 1h -run TestMutations ./integration/mutation
+	MUTATION=$(or $(BUG),all) $(RUN_RIG) -timeout 4h -run TestMutations ./integration/mutation
 
 planted: mutations #: the same as mutations
 

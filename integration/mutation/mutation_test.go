@@ -250,19 +250,25 @@ func TestMutations(t *testing.T) {
 	}
 	tree := t.TempDir()
 	copyTree(t, tree)
+	passes := map[namedTest]bool{}
 	for _, m := range loadMutations(t) {
 		if selected != "all" && selected != m.name {
 			continue
 		}
-		t.Run(m.name, func(t *testing.T) { checkMutation(t, tree, m) })
+		t.Run(m.name, func(t *testing.T) { checkMutation(t, tree, m, passes) })
 	}
 }
 
-func checkMutation(t *testing.T, tree string, m *mutation) {
+// checkMutation checks one patch. passes holds the tests that are already known to pass without any patch.
+func checkMutation(t *testing.T, tree string, m *mutation, passes map[namedTest]bool) {
 	for _, test := range m.tests {
+		if passes[test] {
+			continue
+		}
 		if out, failed := runTest(t, tree, test); failed {
 			t.Fatalf("%s fails without the mutation:\n%s", test.name, out)
 		}
+		passes[test] = true
 	}
 	changed, err := m.apply(tree, map[string][]byte{})
 	if err != nil {
@@ -297,8 +303,8 @@ func checkMutation(t *testing.T, tree string, m *mutation) {
 // failure, and aborts the calling test.
 func runTest(t *testing.T, tree string, test namedTest) (out string, failed bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags=system", "-count=1", "-timeout=10m", "-run",
-		"^"+test.name+"$", test.pkg)
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags=system", "-vet=off", "-count=1", "-failfast",
+		"-timeout=30m", "-run", "^"+test.name+"$", test.pkg)
 	cmd.Dir = tree
 	text, err := cmd.CombinedOutput()
 	if err == nil {

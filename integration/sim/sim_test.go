@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -59,12 +61,18 @@ func runSeeds(t *testing.T, planOf func(seed uint64) *plan, defaultCount uint64,
 	keyring, keyFile := newClusterKey(t)
 	stats := eventStats{counts: map[string]int{}}
 	startedAt := time.Now()
+	var hasFailed atomic.Bool
 	t.Run("seeds", func(t *testing.T) {
 		for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 			t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 				if !deterministic {
 					t.Parallel()
 				}
+				// Parallel subtests have all begun, so go test can't stop them.
+				if hasFailed.Load() && flag.Lookup("test.failfast").Value.String() == "true" {
+					return
+				}
+				t.Cleanup(func() { hasFailed.CompareAndSwap(false, t.Failed()) })
 				seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 				synctest.Test(t, func(t *testing.T) {
 					w := newWorld(t, planOf(seed), keyring, keyFile, seedDir)
