@@ -4,12 +4,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 )
 
 func TestPagesShowEachValueOfSimilarErrors(t *testing.T) {
+	synctest.Test(t, testPagesShowEachValueOfSimilarErrors)
+}
+
+func testPagesShowEachValueOfSimilarErrors(t *testing.T) {
 	f := newBackupFleet()
 	const curl = "curl: (22) The requested URL returned error: "
 	outputs := append([]string{curl + "401\n"}, slices.Repeat([]string{curl + "503\n"}, 5)...)
@@ -23,6 +28,10 @@ func TestPagesShowEachValueOfSimilarErrors(t *testing.T) {
 }
 
 func TestRunPageClaimsOnlyWhatItHasRead(t *testing.T) {
+	synctest.Test(t, testRunPageClaimsOnlyWhatItHasRead)
+}
+
+func testRunPageClaimsOnlyWhatItHasRead(t *testing.T) {
 	f := newBackupFleet()
 	end := strings.Repeat("copied\n", 2000)
 	run := f.addRunWithOutput("backup", time.Hour, "ooooo", end, "disk is full\n"+end, end, end, end)
@@ -33,6 +42,10 @@ func TestRunPageClaimsOnlyWhatItHasRead(t *testing.T) {
 }
 
 func TestRunPageCallsOutputSimilarIfNumbersDiffer(t *testing.T) {
+	synctest.Test(t, testRunPageCallsOutputSimilarIfNumbersDiffer)
+}
+
+func testRunPageCallsOutputSimilarIfNumbersDiffer(t *testing.T) {
 	f := newBackupFleet()
 	run := f.addFailedRun("backup", time.Hour, "xxxxx", "error: process 470# has died")
 	page := assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "5 machines with similar output",
@@ -51,25 +64,35 @@ func TestOverviewKeepsDifferentCausesApart(t *testing.T) {
 		"exit code": {"ERROR: no lock", "ERROR: no lock", 7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newBackupFleet()
-			f.addFailedRun("backup", time.Hour, "xo", test.first+"\ncleaning up")
-			run := f.addFailedRun("sync", time.Hour, "ox", test.second+"\ncleaning up")
-			f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Code = test.secondCode })
-			page := assertPageContains(t, newHandler(t, f), "/ui/", "2 new problems", test.first, test.second)
-			if strings.Contains(page, "cleaning up") {
-				t.Error("the last line is shown as a cause")
-			}
+			synctest.Test(t, func(t *testing.T) {
+				f := newBackupFleet()
+				f.addFailedRun("backup", time.Hour, "xo", test.first+"\ncleaning up")
+				run := f.addFailedRun("sync", time.Hour, "ox", test.second+"\ncleaning up")
+				f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Code = test.secondCode })
+				page := assertPageContains(t, newHandler(t, f), "/ui/", "2 new problems", test.first, test.second)
+				if strings.Contains(page, "cleaning up") {
+					t.Error("the last line is shown as a cause")
+				}
+			})
 		})
 	}
 }
 
 func TestTimelineShowsMostFrequentMessage(t *testing.T) {
+	synctest.Test(t, testTimelineShowsMostFrequentMessage)
+}
+
+func testTimelineShowsMostFrequentMessage(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", time.Hour, "xxx", "error: rare\n", "error: common\n", "error: common\n")
 	assertPageContains(t, newHandler(t, f), "/ui/timeline", "2 machines: error: common", "and 1 other message")
 }
 
 func TestSearchFindsEveryShownMessage(t *testing.T) {
+	synctest.Test(t, testSearchFindsEveryShownMessage)
+}
+
+func testSearchFindsEveryShownMessage(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", 3*time.Hour, "x", "\x1b[31merror:\x1b[0m disk full\n\x1b[0m\n")
 	timedOut := f.addRun("backup", f.ago(2*time.Hour), "x")
@@ -85,6 +108,10 @@ func TestSearchFindsEveryShownMessage(t *testing.T) {
 }
 
 func TestTimelineReportsUnreadMessages(t *testing.T) {
+	synctest.Test(t, testTimelineReportsUnreadMessages)
+}
+
+func testTimelineReportsUnreadMessages(t *testing.T) {
 	f := newNightlyFleet()
 	f.addFailedRun("dump", 2*time.Hour, "xo", "disk is full")
 	f.addFailedRun("dump", time.Hour, "ox", "bad password")

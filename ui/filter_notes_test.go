@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -41,7 +42,9 @@ func TestPagesSuggestSimilarNames(t *testing.T) {
 	assertPageContains(t, h, "/ui/runs", `<option value="backup">`, `<option value="web-001">`)
 }
 
-func TestPagesShowRemovedJob(t *testing.T) {
+func TestPagesShowRemovedJob(t *testing.T) { synctest.Test(t, testPagesShowRemovedJob) }
+
+func testPagesShowRemovedJob(t *testing.T) {
 	f := newBackupFleet()
 	r := f.addRunWithOutput("backup", time.Hour, "x", "access denied\n")
 	f.RemoveJob("backup")

@@ -197,6 +197,9 @@ func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping boo
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
+// newHandler returns a server for the pages and the API. Pages have time budgets, some of only 50 ms, and show less
+// when one is used up. Under testing/synctest, computing takes no time, so use it to test messages, searches, the cache
+// and large pages.
 func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -33,6 +34,10 @@ type flushHookRecorder struct {
 func (r flushHookRecorder) Flush() { r.onFlush() }
 
 func TestLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
+	synctest.Test(t, testLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked)
+}
+
+func testLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	run := f.addRunWithOutputSize(3*maxOutputChunk - 1)
 	authorization := f.createToken(t, saltpeter.RoleViewer)

@@ -3,6 +3,7 @@ package ui
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -10,6 +11,10 @@ import (
 )
 
 func TestMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
+	synctest.Test(t, testMachinePageShowsOnlyItsOwnProblemsAndJobs)
+}
+
+func testMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for job, hour := range map[string]string{"late": "23", "early": "12", "elsewhere": "13"} {
 		f.AddJob(job, func(s *saltpeter.JobStatus) {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -53,7 +54,9 @@ func findLink(page, text string) string {
 	return html.UnescapeString(match[1])
 }
 
-func TestSearchLandsOnEachHit(t *testing.T) {
+func TestSearchLandsOnEachHit(t *testing.T) { synctest.Test(t, testSearchLandsOnEachHit) }
+
+func testSearchLandsOnEachHit(t *testing.T) {
 	const hit = ` <b>"Disk" & full`
 	f, path := newOutputFleet(numberedLines(50_000, map[int]string{1: hit, 20_000: hit, 50_000: hit}))
 	h := newHandler(t, f)
@@ -92,6 +95,10 @@ func TestLinksLeadThroughEveryLineOnce(t *testing.T) {
 }
 
 func TestSearchFindsTextInsideHugeLine(t *testing.T) {
+	synctest.Test(t, testSearchFindsTextInsideHugeLine)
+}
+
+func testSearchFindsTextInsideHugeLine(t *testing.T) {
 	for _, offset := range []int{32_760, 32_768, 1 << 20} {
 		f, path := newOutputFleet(strings.Repeat("x", offset) + "the needle" + strings.Repeat("y", 1<<20))
 		assertPageContains(t, newHandler(t, f), path+"?find=the+needle", `id="hit"`, "xthe needley")
@@ -121,6 +128,10 @@ func TestEqualOutputsAppearOnce(t *testing.T) {
 }
 
 func TestPagesOfAllOutputShowEveryMachine(t *testing.T) {
+	synctest.Test(t, testPagesOfAllOutputShowEveryMachine)
+}
+
+func testPagesOfAllOutputShowEveryMachine(t *testing.T) {
 	var outputs []string
 	for i := range 40 {
 		outputs = append(outputs, fmt.Sprintf("output %02d.", i))
@@ -157,6 +168,10 @@ func TestPagesOfOutputStayUnder500KB(t *testing.T) {
 }
 
 func TestSearchLandsInProgressDisplay(t *testing.T) {
+	synctest.Test(t, testSearchLandsInProgressDisplay)
+}
+
+func testSearchLandsInProgressDisplay(t *testing.T) {
 	f, path := newOutputFleet("\r10 %\r20 % stalled\r30 %\r\nrow 2\n")
 	page := assertPageContains(t, newHandler(t, f), path+"?q=STALLED",
 		"10 %<mark id=\"hit\">\n20 % stalled</mark>\n30 %\n")

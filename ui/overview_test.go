@@ -2,6 +2,7 @@ package ui
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -104,6 +105,10 @@ func TestRunPageQuotesLogsCommand(t *testing.T) {
 }
 
 func TestMachineProblemNamesJobAndLinksToFailedRuns(t *testing.T) {
+	synctest.Test(t, testMachineProblemNamesJobAndLinksToFailedRuns)
+}
+
+func testMachineProblemNamesJobAndLinksToFailedRuns(t *testing.T) {
 	f := newNightlyFleet()
 	f.addFailedRun("index", 2*time.Minute, "xo", "no such table")
 	run := f.addFailedRun("dump", time.Minute, "xo", "disk is full")

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -109,7 +110,9 @@ func TestJobListSearchesCommandAndMachine(t *testing.T) {
 	}
 }
 
-func TestTimelineReportsOmittedRuns(t *testing.T) {
+func TestTimelineReportsOmittedRuns(t *testing.T) { synctest.Test(t, testTimelineReportsOmittedRuns) }
+
+func testTimelineReportsOmittedRuns(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for i := range 210 {
 		f.AddJob(fmt.Sprint("j", i), nil)
@@ -180,7 +183,9 @@ func TestMaintenanceFormWarnsAboutUnmatchedNames(t *testing.T) {
 	assertPageContains(t, h, "/api/v1/maintenance", `"name":"wbe-*"`)
 }
 
-func TestJobPageShowsTrend(t *testing.T) {
+func TestJobPageShowsTrend(t *testing.T) { synctest.Test(t, testJobPageShowsTrend) }
+
+func testJobPageShowsTrend(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("j", nil)
 	for days := 32; days > 0; days-- {

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -19,6 +20,10 @@ func newRolloutFleet() *fakeFleet {
 }
 
 func TestStoppedRolloutIsNotShownAsFailedEverywhere(t *testing.T) {
+	synctest.Test(t, testStoppedRolloutIsNotShownAsFailedEverywhere)
+}
+
+func testStoppedRolloutIsNotShownAsFailedEverywhere(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addFailedRun("update", time.Hour, "xcc", "no such package")
 	h := newHandler(t, f)

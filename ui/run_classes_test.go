@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -117,6 +118,10 @@ func TestSkippedCountIsLowerBoundWhenLastReadRunFailed(t *testing.T) {
 }
 
 func TestLastNightLinkListsEveryKindOfFailure(t *testing.T) {
+	synctest.Test(t, testLastNightLinkListsEveryKindOfFailure)
+}
+
+func testLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for _, job := range []string{"long", "nomatch", "nosalt", "stopped", "halted", "blocked", "retried"} {
 		f.AddJob(job, nil)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -55,6 +56,10 @@ func fetchAllPages(t *testing.T, h http.Handler, path string) (pages []string) {
 }
 
 func TestRunListSearchesAndGroupsOutput(t *testing.T) {
+	synctest.Test(t, testRunListSearchesAndGroupsOutput)
+}
+
+func testRunListSearchesAndGroupsOutput(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", 72*time.Hour, "xo", "Timeout waiting for lock 17\n", "fine\n")
 	f.addRunWithOutput("backup", 2*time.Hour, "ox", "fine\n", "Timeout waiting for lock 4711\n")
@@ -88,7 +93,6 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 		"job=sync":                          `#kill">Kill …`,
 		"until=2026-11-22T00:00:00Z&q=lock": ">1 run printed",
 	} {
-		// Use long=1, so that a busy host does not cut the search short.
 		assertPageContains(t, h, "/ui/runs?long=1&"+query, want)
 	}
 	assertPageContains(t, h, "/ui/jobs/sync", `#kill">Kill …`)
@@ -108,7 +112,9 @@ func TestRunListNormalizesSearchURL(t *testing.T) {
 	}
 }
 
-func TestPaginationListsEachRunOnce(t *testing.T) {
+func TestPaginationListsEachRunOnce(t *testing.T) { synctest.Test(t, testPaginationListsEachRunOnce) }
+
+func testPaginationListsEachRunOnce(t *testing.T) {
 	f := newBackupFleet()
 	const n = 230
 	for i := range n {
@@ -266,6 +272,10 @@ func TestRunPageShowsNewLinesOfFailure(t *testing.T) {
 }
 
 func TestRerunOnMachinesWithSameMessage(t *testing.T) {
+	synctest.Test(t, testRerunOnMachinesWithSameMessage)
+}
+
+func testRerunOnMachinesWithSameMessage(t *testing.T) {
 	f := newBackupFleet()
 	outputs := []string{"no route\n"}
 	for i := range 250 { // more machines than a group lists by name
@@ -306,7 +316,9 @@ func TestRunPageReportsDroppedOutput(t *testing.T) {
 		"No output", "ended the same way", "Raw")
 }
 
-func TestPagesReportMissingOutput(t *testing.T) {
+func TestPagesReportMissingOutput(t *testing.T) { synctest.Test(t, testPagesReportMissingOutput) }
+
+func testPagesReportMissingOutput(t *testing.T) {
 	f := newBackupFleet()
 	deleted := f.addRunWithOutput("backup", 3*time.Hour, "x", "checksum mismatch\n")
 	restored := f.addRunWithOutput("backup", 2*time.Hour, "xx", "checksum mismatch\n", "early\n")

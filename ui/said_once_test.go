@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -24,7 +25,9 @@ func assertSaysOnce(t *testing.T, page string, texts ...string) {
 	}
 }
 
-func TestJobPageStatesFailureOnce(t *testing.T) {
+func TestJobPageStatesFailureOnce(t *testing.T) { synctest.Test(t, testJobPageStatesFailureOnce) }
+
+func testJobPageStatesFailureOnce(t *testing.T) {
 	f := newNightlyFleet()
 	for minutes := 4; minutes > 0; minutes-- {
 		f.addFailedRun("dump", time.Duration(minutes)*time.Minute, "xo", "disk is full")

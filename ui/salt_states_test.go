@@ -1,8 +1,13 @@
 package ui
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+)
 
-func TestRunPageListsSaltStates(t *testing.T) {
+func TestRunPageListsSaltStates(t *testing.T) { synctest.Test(t, testRunPageListsSaltStates) }
+
+func testRunPageListsSaltStates(t *testing.T) {
 	f := newSampleFleet()
 	_, run := f.AddStateRuns()
 	h := newHandler(t, f)

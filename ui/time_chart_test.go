@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -95,6 +96,10 @@ func TestHeadlineOfRolloutThatMaintenanceStopped(t *testing.T) {
 }
 
 func TestSkippedJobsLeaveRoomForFailingOnes(t *testing.T) {
+	synctest.Test(t, testSkippedJobsLeaveRoomForFailingOnes)
+}
+
+func testSkippedJobsLeaveRoomForFailingOnes(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("backup", nil)
 	f.addRun("backup", f.ago(5*time.Hour), "x")
@@ -106,6 +111,10 @@ func TestSkippedJobsLeaveRoomForFailingOnes(t *testing.T) {
 }
 
 func TestPagesWithChartsStayUnder500KB(t *testing.T) {
+	synctest.Test(t, testPagesWithChartsStayUnder500KB)
+}
+
+func testPagesWithChartsStayUnder500KB(t *testing.T) {
 	for _, count := range []int{120, 2000} {
 		f := &fakeFleet{Node: apitest.New()}
 		for i := range count {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -67,6 +68,10 @@ func assertInOrder(t *testing.T, page string, texts ...string) {
 }
 
 func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
+	synctest.Test(t, testOverviewGroupsNewFailuresByCause)
+}
+
+func testOverviewGroupsNewFailuresByCause(t *testing.T) {
 	h := newHandler(t, newFailingFleet())
 	assertInOrder(t, assertPageContains(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>",
 		"1 more job was already failing",
@@ -219,6 +224,10 @@ func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
 }
 
 func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
+	synctest.Test(t, testGroupIsAddedToAllLinksAndForms)
+}
+
+func testGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	const group = `b&ü "ro#`
 	f := newSampleFleet()
 	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
@@ -275,6 +284,10 @@ func TestPageLinksToOtherNodes(t *testing.T) {
 }
 
 func TestPagesFollowFailuresAcrossRuns(t *testing.T) {
+	synctest.Test(t, testPagesFollowFailuresAcrossRuns)
+}
+
+func testPagesFollowFailuresAcrossRuns(t *testing.T) {
 	f := newRolloutFleet()
 	first := f.addFailedRun("update", time.Hour, "xxo", "disk # is full")
 	rerun := f.addRun("update", f.ago(30*time.Minute), "o")

@@ -159,6 +159,10 @@ func TestPagesFollowContentSecurityPolicy(t *testing.T) {
 }
 
 func TestViewCacheServesManyRequests(t *testing.T) {
+	synctest.Test(t, testViewCacheServesManyRequests)
+}
+
+func testViewCacheServesManyRequests(t *testing.T) {
 	f := newSampleFleet()
 	h := newHandler(t, f)
 	first := get(t, h, "/ui/", "X-View", "1")
@@ -192,7 +196,9 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 }
 
 // The jobs are collected and sorted once, however many different searches there are.
-func TestJobSearchesShareOneJobScan(t *testing.T) {
+func TestJobSearchesShareOneJobScan(t *testing.T) { synctest.Test(t, testJobSearchesShareOneJobScan) }
+
+func testJobSearchesShareOneJobScan(t *testing.T) {
 	f := newSampleFleet()
 	h := newHandler(t, f)
 	var wg sync.WaitGroup
@@ -219,6 +225,10 @@ func TestRunPageFindsRunNewerThanSnapshot(t *testing.T) {
 }
 
 func TestSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
+	synctest.Test(t, testSnapshotLifetimeGrowsWithRenderTime)
+}
+
+func testSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
 	for renderTime, want := range map[time.Duration]bool{
 		0: true, 400 * time.Millisecond: true, 2 * time.Second: false,
 	} {
