@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -25,10 +26,38 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // startServer starts an API server for n and returns its URL. wrap is optional middleware.
 func startServer(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Handler) string {
+	t.Helper()
+	srv := httptest.NewServer(newHandler(t, n, wrap))
+	t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+// startServerInMemory is like startServer, but listens on a simulated host. Tests that count retries need it, because
+// the client stops retrying after some seconds.
+func startServerInMemory(t *testing.T, host *vnet.Host, n *apitest.Node, wrap func(http.Handler) http.Handler) string {
+	t.Helper()
+	ln, err := host.Listen(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := &httptest.Server{Listener: ln, Config: &http.Server{Handler: newHandler(t, n, wrap)}}
+	srv.Start()
+	t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+func newClientInMemory(t *testing.T, host *vnet.Host, addrs ...string) *client.Client {
+	t.Helper()
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+	return newClientWithConfig(t, client.Config{Dial: dial}, addrs...)
+}
+
+func newHandler(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Handler) http.Handler {
 	t.Helper()
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
 	if err != nil {
@@ -38,9 +67,7 @@ func startServer(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Han
 	if wrap != nil {
 		h = wrap(h)
 	}
-	srv := httptest.NewServer(h)
-	t.Cleanup(srv.Close)
-	return srv.URL
+	return h
 }
 
 // unusedAddr returns a local URL on which nothing listens.
@@ -288,16 +315,22 @@ func TestRetryPolicy(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			var calls atomic.Int64
-			err := test.call(newClient(t,
-				startServer(t, apitest.SampleNode(), interceptFirst(&calls, test.intercepted, test.handler))))
-			if (test.code == "" && err != nil) ||
-				(test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
-				t.Errorf("error = %v, want %s", err, test.code)
-			}
-			if calls.Load() != test.calls {
-				t.Errorf("got %d requests, want %d", calls.Load(), test.calls)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				var calls atomic.Int64
+				host := vnet.New(1).Host("node")
+				intercept := interceptFirst(&calls, test.intercepted, test.handler)
+				addr := startServerInMemory(t, host, apitest.SampleNode(), intercept)
+
+				err := test.call(newClientInMemory(t, host, addr))
+
+				if (test.code == "" && err != nil) ||
+					(test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
+					t.Errorf("error = %v, want %s", err, test.code)
+				}
+				if calls.Load() != test.calls {
+					t.Errorf("got %d requests, want %d", calls.Load(), test.calls)
+				}
+			})
 		})
 	}
 }
@@ -321,16 +354,21 @@ func TestRequestEndsWithContext(t *testing.T) {
 // If init failed over, a second node would create a second cluster that runs the same jobs. If leave failed over, the
 // wrong node would leave.
 func TestNodeSpecificRequestsDoNotFailOver(t *testing.T) {
+	synctest.Test(t, testNodeSpecificRequestsDoNotFailOver)
+}
+
+func testNodeSpecificRequestsDoNotFailOver(t *testing.T) {
 	var first, second atomic.Int64
-	silent := startServer(t, apitest.New(), interceptFirst(&first, 100, hangUp))
-	next := startServer(t, apitest.New(),
+	host := vnet.New(1).Host("node")
+	silent := startServerInMemory(t, host, apitest.New(), interceptFirst(&first, 100, hangUp))
+	next := startServerInMemory(t, host, apitest.New(),
 		interceptFirst(&second, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
-	for _, addr := range []string{silent, unusedAddr(t)} {
+	for _, addr := range []string{silent, "http://node:1"} {
 		for name, call := range map[string]func(*client.Client) error{
 			"init":  func(c *client.Client) error { _, err := c.InitCluster(t.Context()); return err },
 			"leave": func(c *client.Client) error { _, err := c.LeaveCluster(t.Context(), false); return err },
 		} {
-			if err := call(newClient(t, addr, next)); err == nil || second.Load() != 0 {
+			if err := call(newClientInMemory(t, host, addr, next)); err == nil || second.Load() != 0 {
 				t.Errorf("%s at %s: error %v, %d requests to the next node, want an error and none",
 					name, addr, err, second.Load())
 			}

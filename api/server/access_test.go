@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -278,7 +279,9 @@ func TestAccessWithoutLeader(t *testing.T) {
 
 // Too many failed authentications or too many writes are rate limited, but a valid token from the same address still
 // works.
-func TestRateLimits(t *testing.T) {
+func TestRateLimits(t *testing.T) { synctest.Test(t, testRateLimits) }
+
+func testRateLimits(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	code, tries := 401, 0
@@ -293,9 +296,7 @@ func TestRateLimits(t *testing.T) {
 		t.Errorf("status %d after %d tries, %+v, want 429 after at least 10 bad tokens", code, tries, p)
 	}
 	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
-	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // the limiter may have refilled in the meantime
-		code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
-	}
+	code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
 	n.InjectError(nil)
 	if code != 429 {
 		t.Errorf("bad token without a leader: status = %d, want 429", code)

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -137,16 +138,18 @@ func TestGoldenResponses(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			n := apitest.SampleNode()
-			h := newServer(t, n).Handler(server.OriginNetwork)
-			resp := doRequest(h, test.method, "/api/v1/"+test.path, test.body)
-			var pretty bytes.Buffer
-			if err := json.Indent(&pretty, mustReadBody(t, resp), "", "  "); err != nil {
-				t.Fatal(err)
-			}
-			got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s",
-				test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
-			apitest.AssertGolden(t, test.name+".golden", []byte(got))
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.SampleNode()
+				h := newServer(t, n).Handler(server.OriginNetwork)
+				resp := doRequest(h, test.method, "/api/v1/"+test.path, test.body)
+				var pretty bytes.Buffer
+				if err := json.Indent(&pretty, mustReadBody(t, resp), "", "  "); err != nil {
+					t.Fatal(err)
+				}
+				got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s",
+					test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
+				apitest.AssertGolden(t, test.name+".golden", []byte(got))
+			})
 		})
 	}
 }

@@ -11,7 +11,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // startLimitedServer starts a server that allows at most limit connections.
@@ -22,7 +26,7 @@ func startLimitedServer(t *testing.T, limit int, h http.Handler) (addr string) {
 		t.Fatal(err)
 	}
 	conns := &connLimiter{limit: limit}
-	srv := &http.Server{Handler: h, ConnState: conns.onConnState, ReadHeaderTimeout: time.Minute}
+	srv := &http.Server{Handler: h, ConnState: conns.onConnState, ReadHeaderTimeout: time.Hour}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(ln) }()
 	t.Cleanup(func() {
@@ -53,8 +57,7 @@ func TestConnLimiterEvictsSilentConnections(t *testing.T) {
 	for range 12 {
 		silent = append(silent, mustDial(t, addr))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	ctx := await.Context(t)
 	for range 3 {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr, nil)
 		if err != nil {
@@ -66,7 +69,8 @@ func TestConnLimiterEvictsSilentConnections(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	if _, err := silent[0].Read(make([]byte, 1)); err == nil {
+	_ = silent[0].SetReadDeadline(time.Now().Add(await.Limit))
+	if _, err := silent[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the oldest silent connection was not closed")
 	}
 }
@@ -122,28 +126,41 @@ func TestServeLimitsNetworkConnections(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &Server{cfg: Config{Log: slog.New(slog.DiscardHandler)}}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- s.Serve(ctx, ln, OriginNetwork) }()
-	first := mustDial(t, ln.Addr().String())
-	for range 200 / fileLimitDivisor {
-		mustDial(t, ln.Addr().String())
-	}
-	if err := first.SetReadDeadline(time.Now().Add(headerTimeout / 2)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := first.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the first silent connection was not closed: read error = %v", err)
-	}
-	cancel()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
+
+	synctest.Test(t, func(t *testing.T) {
+		host := vnet.New(1).Host("node")
+		ln, err := host.Listen(80)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &Server{cfg: Config{Log: slog.New(slog.DiscardHandler)}}
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() { done <- s.Serve(ctx, ln, OriginNetwork) }()
+		dial := func() net.Conn {
+			conn, err := host.Dial(t.Context(), "node:80")
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { conn.Close() })
+			synctest.Wait() // the server must see the connections in this order
+			return conn
+		}
+		first := dial()
+		for range 200 / fileLimitDivisor {
+			dial()
+		}
+		if err := first.SetReadDeadline(time.Now().Add(headerTimeout / 2)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := first.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the first silent connection was not closed: read error = %v", err)
+		}
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // closeRecordingConn is a connection that only records whether it was closed.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -43,7 +44,9 @@ func mustGetJSON[T any](t *testing.T, n *apitest.Node, path string) (out T) {
 	return out
 }
 
-func TestListsNoteUnknownNames(t *testing.T) {
+func TestListsNoteUnknownNames(t *testing.T) { synctest.Test(t, testListsNoteUnknownNames) }
+
+func testListsNoteUnknownNames(t *testing.T) {
 	const noMachine = "no machine in the history is named "
 	n := newNodeWithSimilarNames()
 	for path, want := range map[string]string{

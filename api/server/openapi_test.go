@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
@@ -178,8 +179,11 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 				if _, ok := op.RequestBody.Content["application/octet-stream"]; ok {
 					contentType = "application/octet-stream"
 				}
-				resp := doRequest(newFullHandler(t), strings.ToUpper(method), target, string(body.Example),
-					"Content-Type: "+contentType)
+				var resp *http.Response
+				synctest.Test(t, func(t *testing.T) {
+					resp = doRequest(newFullHandler(t), strings.ToUpper(method), target, string(body.Example),
+						"Content-Type: "+contentType)
+				})
 				want, known := op.Responses[strconv.Itoa(resp.StatusCode)]
 				if !known {
 					t.Fatalf("status %s is not in the OpenAPI spec: %s", resp.Status, mustReadBody(t, resp))

@@ -4,9 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 )
 
 func TestSocketPeerNameComesFromDirectoryService(t *testing.T) {
+	synctest.Test(t, testSocketPeerNameComesFromDirectoryService)
+}
+
+func testSocketPeerNameComesFromDirectoryService(t *testing.T) {
 	dir := t.TempDir()
 	script := "#!/bin/sh\n[ \"$*\" = 'passwd 1234500' ] && echo reports:x:1234500:1::/:/bin/sh || exit 2\n"
 	if err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script), 0o700); err != nil {

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -26,6 +27,8 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/test/await"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // writeCert writes a new self-signed certificate for 127.0.0.1 to files, and returns a pool that trusts it.
@@ -306,59 +309,64 @@ func TestExpiredCertificate(t *testing.T) {
 // Browsers keep HTTP/2 connections open for minutes. A stopping node must shut them down gracefully, and still respond
 // to pending requests.
 func TestHTTP2DoesNotDelayShutdown(t *testing.T) {
-	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
-	roots := writeCert(t, files, 1)
-	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
-	if err != nil {
-		t.Fatal(err)
-	}
-	received, respond := make(chan struct{}), make(chan struct{})
-	s.Mount("/slow", func(server.Origin) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			close(received)
-			<-respond
-			w.WriteHeader(http.StatusNoContent)
-		})
-	})
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(ctx, ln, server.OriginNetwork) }()
-	get := func(path string) (int, error) {
-		browser := &http.Client{
-			Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true},
-		}
-		resp, err := browser.Get("https://" + ln.Addr().String() + path)
+	synctest.Test(t, func(t *testing.T) {
+		files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
+		roots := writeCert(t, files, 1)
+		s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 		if err != nil {
-			return 0, err
+			t.Fatal(err)
 		}
-		resp.Body.Close()
-		return resp.StatusCode * resp.ProtoMajor, nil
-	}
-	if got, err := get("/healthz"); got != 2*http.StatusOK { // leaves an idle connection open
-		t.Fatal(got, err)
-	}
-	slow := make(chan error, 1)
-	go func() {
-		got, err := get("/slow")
-		if err == nil && got != 2*http.StatusNoContent {
-			err = fmt.Errorf("status %d", got)
+		received, respond := make(chan struct{}), make(chan struct{})
+		s.Mount("/slow", func(server.Origin) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				close(received)
+				<-respond
+				w.WriteHeader(http.StatusNoContent)
+			})
+		})
+		host := vnet.New(1).Host("127.0.0.1") // the address in the certificate
+		ln, err := host.Listen(443)
+		if err != nil {
+			t.Fatal(err)
 		}
-		slow <- err
-	}()
-	<-received
-	start := time.Now()
-	stop()
-	close(respond)
-	if err := errors.Join(<-slow, <-served); err != nil {
-		t.Error(err)
-	}
-	if elapsed := time.Since(start); elapsed > 4*time.Second { // the server would close the connections after 5 seconds
-		t.Errorf("shutdown lasted %s, want at most 4s", elapsed)
-	}
+		ctx, stop := context.WithCancel(t.Context())
+		served := make(chan error, 1)
+		go func() { served <- s.Serve(ctx, ln, server.OriginNetwork) }()
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+		get := func(path string) (int, error) {
+			browser := &http.Client{Transport: &http.Transport{
+				DialContext: dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true,
+			}}
+			resp, err := browser.Get("https://" + ln.Addr().String() + path)
+			if err != nil {
+				return 0, err
+			}
+			resp.Body.Close()
+			return resp.StatusCode * resp.ProtoMajor, nil
+		}
+		if got, err := get("/healthz"); got != 2*http.StatusOK { // leaves an idle connection open
+			t.Fatal(got, err)
+		}
+		slow := make(chan error, 1)
+		go func() {
+			got, err := get("/slow")
+			if err == nil && got != 2*http.StatusNoContent {
+				err = fmt.Errorf("status %d", got)
+			}
+			slow <- err
+		}()
+		<-received
+		start := time.Now()
+		stop()
+		close(respond)
+		if err := errors.Join(<-slow, <-served); err != nil {
+			t.Error(err)
+		}
+		// The server would close the connections after 5 seconds.
+		if elapsed := time.Since(start); elapsed > 4*time.Second {
+			t.Errorf("shutdown lasted %s, want at most 4s", elapsed)
+		}
+	})
 }
 
 // exhaustedListener fails its first Accept, as if the process had no file descriptors left.
@@ -393,7 +401,7 @@ func TestServeTLSSurvivesTemporaryAcceptError(t *testing.T) {
 
 	browser := &http.Client{
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
-		Timeout:   10 * time.Second,
+		Timeout:   await.Limit,
 	}
 	resp, err := browser.Get("https://" + ln.Addr().String() + "/healthz")
 	if err != nil {

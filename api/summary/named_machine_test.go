@@ -3,6 +3,7 @@ package summary_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -21,6 +22,10 @@ func addRunPrinting(n *apitest.Node, job string, age time.Duration, output strin
 }
 
 func TestMessageNamingAFailedMachineIsOneGroupInARun(t *testing.T) {
+	synctest.Test(t, testMessageNamingAFailedMachineIsOneGroupInARun)
+}
+
+func testMessageNamingAFailedMachineIsOneGroupInARun(t *testing.T) {
 	for output, want := range map[string]string{
 		"cannot reach db1":                  "cannot reach db1",
 		"SELF: cannot reach db1":            "<machine>: cannot reach db1",
@@ -47,6 +52,10 @@ func TestMessageNamingAFailedMachineIsOneGroupInARun(t *testing.T) {
 }
 
 func TestMessageNamingAFailedMachineIsOneGroupAcrossRuns(t *testing.T) {
+	synctest.Test(t, testMessageNamingAFailedMachineIsOneGroupAcrossRuns)
+}
+
+func testMessageNamingAFailedMachineIsOneGroupAcrossRuns(t *testing.T) {
 	const line = "cannot reach db1"
 	n := apitest.New()
 	n.AddJob("sync", nil)
@@ -65,6 +74,10 @@ func TestMessageNamingAFailedMachineIsOneGroupAcrossRuns(t *testing.T) {
 }
 
 func TestMessageNamingAFailedMachineIsOneProblemAcrossJobs(t *testing.T) {
+	synctest.Test(t, testMessageNamingAFailedMachineIsOneProblemAcrossJobs)
+}
+
+func testMessageNamingAFailedMachineIsOneProblemAcrossJobs(t *testing.T) {
 	const line = "cannot reach db1"
 	n := apitest.New()
 	for job, machine := range map[string]string{"dump": "db1", "sync": "web1"} {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -37,6 +38,10 @@ func TestOverviewListsJobThatMatchesNoMachine(t *testing.T) {
 }
 
 func TestOverviewBlamesMachineOnlyWithEvidence(t *testing.T) {
+	synctest.Test(t, testOverviewBlamesMachineOnlyWithEvidence)
+}
+
+func testOverviewBlamesMachineOnlyWithEvidence(t *testing.T) {
 	// job fails on machine with the output, or is unreachable there. It succeeds on the machines in okOn.
 	type job struct{ machine, output, okOn string }
 	const unreachable = "(unreachable)"

@@ -55,7 +55,9 @@ func newNodeWithFailures() (*apitest.Node, *saltpeter.Run) {
 	return n, r
 }
 
-func TestRunGroupingIgnoresNumbers(t *testing.T) {
+func TestRunGroupingIgnoresNumbers(t *testing.T) { synctest.Test(t, testRunGroupingIgnoresNumbers) }
+
+func testRunGroupingIgnoresNumbers(t *testing.T) {
 	n, r := newNodeWithFailures()
 	detail, err := newSearchSummarizer(t, n).Run(t.Context(), r.ID, "")
 	var sizes []int
