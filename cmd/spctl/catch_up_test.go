@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -35,6 +36,10 @@ func TestFailedOfOmitsCaughtUpMachines(t *testing.T) {
 }
 
 func TestCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
+	synctest.Test(t, testCatchUpRunDoesNotHidePendingRetry)
+}
+
+func testCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 	n, scheduled, _ := newCaughtUpNode()
 	n.UpdateRun(scheduled.Num, func(r *saltpeter.Run) {
 		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().UnixMilli() + 300_000}

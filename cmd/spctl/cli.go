@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -38,6 +39,8 @@ type processEnv struct {
 	errWidth    int            // the same for errOut
 	// socketPath is the node's unix socket, which spctl uses if no address is given and the user may open the socket.
 	socketPath string
+	// dial opens the connections to nodes. It is nil for the real network.
+	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // cli holds the global flags and the state of one spctl invocation.
@@ -243,6 +246,7 @@ func (c *cli) apiClient() (*client.Client, error) {
 		CAs:       cas,
 		UserAgent: "spctl/" + version(),
 		Token:     secret,
+		Dial:      c.dial,
 		Stale:     true, // accept a node's local state while the cluster has no leader
 	})
 	return c.client, err

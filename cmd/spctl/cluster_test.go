@@ -3,9 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -141,19 +141,20 @@ func TestClusterCommands(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			n := apitest.SampleNode()
-			s, err := server.New(server.Config{Node: n, Cluster: new(fakeCluster), Now: n.Now})
-			if err != nil {
-				t.Fatal(err)
-			}
-			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
-			defer srv.Close()
-			args := strings.Fields(tt.args)
-			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, args...)
-			if code != tt.code {
-				t.Errorf("exit code %d, want %d", code, tt.code)
-			}
-			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.SampleNode()
+				s, err := server.New(server.Config{Node: n, Cluster: new(fakeCluster), Now: n.Now})
+				if err != nil {
+					t.Fatal(err)
+				}
+				addr := startServer(t, s.Handler(server.OriginNetwork))
+				args := strings.Fields(tt.args)
+				code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
+				if code != tt.code {
+					t.Errorf("exit code %d, want %d", code, tt.code)
+				}
+				apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
+			})
 		})
 	}
 }

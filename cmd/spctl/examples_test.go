@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -148,21 +149,23 @@ func assertValidCommand(t *testing.T, source string, args []string) {
 	}
 	args = withLocalSearchServer(t, args)
 	t.Chdir(t.TempDir())
-	n := apitest.SampleNode()
-	n.AddJob("backup", nil)
-	// Commands that follow a run or events would never end without a timeout.
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if code, _, errs := runSpctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
-		t.Errorf("%s: spctl %s is a usage error: %s", source, line, errs)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := apitest.SampleNode()
+		n.AddJob("backup", nil)
+		// Commands that follow a run or events would never end without a timeout.
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if code, _, errs := runSpctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
+			t.Errorf("%s: spctl %s is a usage error: %s", source, line, errs)
+		}
+	})
 }
 
 // withLocalSearchServer returns a copy of args in which --old-documents names a server that belongs to the test.
 func withLocalSearchServer(t *testing.T, args []string) []string {
 	t.Helper()
 	const flag = "--old-documents"
-	startServer := func() string {
+	startSearchServer := func() string {
 		srv := httptest.NewServer(http.NotFoundHandler())
 		t.Cleanup(srv.Close)
 		return srv.URL
@@ -171,9 +174,9 @@ func withLocalSearchServer(t *testing.T, args []string) []string {
 	for i, arg := range args {
 		switch {
 		case arg == flag && i+1 < len(args):
-			args[i+1] = startServer()
+			args[i+1] = startSearchServer()
 		case strings.HasPrefix(arg, flag+"="):
-			args[i] = flag + "=" + startServer()
+			args[i] = flag + "=" + startSearchServer()
 		}
 	}
 	return args

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -11,6 +12,10 @@ import (
 )
 
 func TestCommandsAgreeOnJobWithoutMachines(t *testing.T) {
+	synctest.Test(t, testCommandsAgreeOnJobWithoutMachines)
+}
+
+func testCommandsAgreeOnJobWithoutMachines(t *testing.T) {
 	for name, test := range map[string]struct {
 		change      func(*saltpeter.Run)
 		wantFailing bool
@@ -58,6 +63,10 @@ func TestKnownFailureIsShown(t *testing.T) {
 }
 
 func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
+	synctest.Test(t, testFailedRerunDoesNotHideOtherFailingMachines)
+}
+
+func testFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-2*time.Hour), "db08")
@@ -106,6 +115,10 @@ func TestFailedLogsSkipRunsThatHideTheFailure(t *testing.T) {
 }
 
 func TestExitCodeOfSignalIsExplained(t *testing.T) {
+	synctest.Test(t, testExitCodeOfSignalIsExplained)
+}
+
+func testExitCodeOfSignalIsExplained(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
@@ -154,6 +167,10 @@ func TestJobsListsSlowerJobs(t *testing.T) {
 }
 
 func TestReportNamesMachineThatStillFails(t *testing.T) {
+	synctest.Test(t, testReportNamesMachineThatStillFails)
+}
+
+func testReportNamesMachineThatStillFails(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	for _, messages := range [][]string{{"no route\n"}, {"disk full\n", "no table\n"}} {
@@ -194,6 +211,10 @@ func TestLongResultKeepsJobsAligned(t *testing.T) {
 }
 
 func TestRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
+	synctest.Test(t, testRetryThatDidNotStartKeepsEarlierMessage)
+}
+
+func testRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
@@ -224,20 +245,22 @@ func TestReportPutsOpenFailureFirst(t *testing.T) {
 		"failure in killed run": {saltpeter.Failed, 0, saltpeter.RunKilled},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := apitest.New()
-			n.AddJob("dep", nil)
-			addFinishedRun(n, "dep", 3*time.Hour, saltpeter.Failed, "disk full")
-			r := n.AddRun("dep", n.Now().Add(-time.Hour), "web-01", "db-01")
-			n.MakePartial(r.Num)
-			n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
-			n.FinishTarget(r.Num, 1, test.target, 1)
-			n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) { t.EndReason = test.reason })
-			n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.State = test.runState })
-			got := assertCommandPrints(t, n, "report", 0, "db07: disk full\n")
-			assertMatches(t, got, `MESSAGE\ndep .*db07: disk full\ndep `)
-			if strings.Contains(got, "no longer") || strings.Contains(got, "still failing on") {
-				t.Errorf("the report misstates where the job fails:\n%s", got)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.New()
+				n.AddJob("dep", nil)
+				addFinishedRun(n, "dep", 3*time.Hour, saltpeter.Failed, "disk full")
+				r := n.AddRun("dep", n.Now().Add(-time.Hour), "web-01", "db-01")
+				n.MakePartial(r.Num)
+				n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+				n.FinishTarget(r.Num, 1, test.target, 1)
+				n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) { t.EndReason = test.reason })
+				n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.State = test.runState })
+				got := assertCommandPrints(t, n, "report", 0, "db07: disk full\n")
+				assertMatches(t, got, `MESSAGE\ndep .*db07: disk full\ndep `)
+				if strings.Contains(got, "no longer") || strings.Contains(got, "still failing on") {
+					t.Errorf("the report misstates where the job fails:\n%s", got)
+				}
+			})
 		})
 	}
 }

@@ -13,23 +13,15 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
-
-// waitFor polls until condition returns true. It fails the test after ten seconds.
-func waitFor(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-	}
-}
 
 // backgroundCommand holds the output and exit code of an spctl command that runs in a goroutine.
 type backgroundCommand struct {
@@ -39,7 +31,7 @@ type backgroundCommand struct {
 
 func startSpctl(ctx context.Context, n *apitest.Node, addr string, args ...string) *backgroundCommand {
 	r := &backgroundCommand{code: make(chan int, 1)}
-	env := processEnv{out: &r.out, errOut: &r.errs, now: n.Now, getenv: func(k string) string {
+	env := processEnv{out: &r.out, errOut: &r.errs, now: n.Now, dial: dialTestServer, getenv: func(k string) string {
 		return map[string]string{"SPCTL_ADDR": addr}[k]
 	}}
 	go func() { r.code <- run(ctx, env, args) }()
@@ -51,11 +43,11 @@ func TestExecAndQuietStartShowOnlyResults(t *testing.T) {
 		n := apitest.New()
 		n.AddJob("j", nil)
 		r := startSpctl(t.Context(), n, serve(t, n), strings.Fields(line)...)
-		waitFor(t, "the run", func() bool { return len(n.Actors()) > 0 })
+		await.True(t, "the run", func() bool { return len(n.Actors()) > 0 })
 		n.AddTargets(1, "db07")
 		n.StartTarget(1, 0)
 		n.AppendOutput(1, 0, []byte("up\n"))
-		waitFor(t, "the output", func() bool { return strings.Contains(r.out.String(), "up") })
+		await.True(t, "the output", func() bool { return strings.Contains(r.out.String(), "up") })
 		n.FinishTarget(1, 0, saltpeter.OK, 0)
 		<-r.code
 		errs := r.errs.String()
@@ -70,17 +62,17 @@ func TestStartFollow(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶ j_1795417500 by anonymous\n") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶ j_1795417500 by anonymous\n") })
 	n.AddTargets(1, "db07", "db19")
-	waitFor(t, "waiting", func() bool { return strings.Contains(r.errs.String(), "db19  waiting\n") })
+	await.True(t, "waiting", func() bool { return strings.Contains(r.errs.String(), "db19  waiting\n") })
 	n.StartTarget(1, 0)
 	n.StartTarget(1, 1)
 	n.AppendOutput(1, 0, []byte("one\ntw"))
-	waitFor(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
+	await.True(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
 	n.AppendOutput(1, 0, []byte("o\nlast"))
-	waitFor(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
+	await.True(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
 	n.FinishTarget(1, 0, saltpeter.OK, 0)
-	waitFor(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
+	await.True(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
 	n.AppendOutput(1, 1, []byte("disk full\n"))
 	n.FinishTarget(1, 1, saltpeter.Failed, 28)
 	if code := <-r.code; code != exitFailed {
@@ -107,7 +99,7 @@ func TestStartFollowSucceeds(t *testing.T) {
 		if format == "json" {
 			num = 2
 		}
-		waitFor(t, "the run", func() bool { return len(n.Actors()) == int(num) })
+		await.True(t, "the run", func() bool { return len(n.Actors()) == int(num) })
 		n.StartTarget(num, 0)
 		n.AppendOutput(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
 		n.FinishTarget(num, 0, saltpeter.OK, 0)
@@ -154,7 +146,7 @@ func TestStartFollowWithoutMachines(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
 	n.EndRun(1, saltpeter.RunNoTargets, "nothing matched")
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
@@ -168,9 +160,9 @@ func TestStartFollowInterrupted(t *testing.T) {
 	n.AddJob("j j", nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	r := startSpctl(ctx, n, serve(t, n), "start", "j j", "-f", "-m", "m")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.StartTarget(1, 0)
-	waitFor(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
+	await.True(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
 	cancel()
 	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(),
 		"the run continues; kill it with: spctl kill 'j j_1795417500'\n"+authWarningLine) {
@@ -184,10 +176,10 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	n.AddJob("j", nil)
 	addr := serve(t, n)
 	r := startSpctl(t.Context(), n, addr, "start", "j", "-f", "-m", "m")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.StartTarget(1, 0)
 	n.AppendOutput(1, 0, []byte("one\n"))
-	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
+	await.True(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.UpdateTarget(1, 0, func(t *saltpeter.Target) {
 		t.State = saltpeter.Lost
 		t.Code = 253
@@ -218,7 +210,7 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 		}
 	}
 	r := startSpctl(t.Context(), n, addr, "logs", "long", "-f")
-	waitFor(t, "that it waits",
+	await.True(t, "that it waits",
 		func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
 	run := n.AddRun("long", n.Now(), "m")
 	n.AppendOutput(run.Num, 0, []byte("one\n"))
@@ -235,9 +227,10 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	run := n.AddRun("j", n.Now(), "quick", "slow")
 	n.StartTarget(run.Num, 0)
 	n.StartTarget(run.Num, 1)
-	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f", "-m", "quick", "--raw", "--timeout", "20s")
+	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f", "-m", "quick", "--raw",
+		"--timeout", await.Limit.String())
 	n.AppendOutput(run.Num, 0, []byte("one\n"))
-	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
+	await.True(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.AppendOutput(run.Num, 0, []byte("two\n"))
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\ntwo\n" {
@@ -255,7 +248,9 @@ func TestLogsFollowFailedOmitsIgnoredMachine(t *testing.T) {
 	}
 }
 
-func TestStartFollowTimeout(t *testing.T) {
+func TestStartFollowTimeout(t *testing.T) { synctest.Test(t, testStartFollowTimeout) }
+
+func testStartFollowTimeout(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
@@ -265,13 +260,17 @@ func TestStartFollowTimeout(t *testing.T) {
 	}
 }
 
-func TestLogsSinceTimeout(t *testing.T) {
-	silentNode := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+func TestLogsSinceTimeout(t *testing.T) { synctest.Test(t, testLogsSinceTimeout) }
+
+func testLogsSinceTimeout(t *testing.T) {
+	silentNode := startServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 	}))
-	defer silentNode.Close()
-	r := startSpctl(t.Context(), apitest.New(), silentNode.URL, "logs", "j", "--since", "1h", "--timeout", "50ms")
-	waitFor(t, "spctl to give up", func() bool { return len(r.code) > 0 })
+	r := startSpctl(t.Context(), apitest.New(), silentNode, "logs", "j", "--since", "1h", "--timeout", "50ms")
+	time.Sleep(time.Second) // less than the default timeout
+	if len(r.code) == 0 {
+		t.Error("spctl is still waiting")
+	}
 	if code := <-r.code; code != exitTimeout {
 		t.Errorf("exit %d, want exitTimeout\n%s", code, &r.errs)
 	}
@@ -320,7 +319,7 @@ func TestLogsJSON(t *testing.T) {
 	for i, machine := range []string{"bytes", "text"} {
 		n.StartTarget(run.Num, i)
 		n.AppendOutput(run.Num, i, []byte(want[machine][:100_000]))
-		waitFor(t, "the first pieces of "+machine, func() bool {
+		await.True(t, "the first pieces of "+machine, func() bool {
 			return len(joinChunks(t, followed.out.String(), machine)) == 100_000
 		})
 		n.AppendOutput(run.Num, i, []byte(want[machine][100_000:]))
@@ -408,7 +407,7 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	n.AddJob("j", nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	r := startSpctl(ctx, n, serve(t, n), "start", "j", "--follow")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
 	var names []string
 	for i := range maxLiveStreams + 20 {
 		names = append(names, fmt.Sprintf("m%02d", i))
@@ -417,14 +416,14 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	for i := range maxLiveStreams {
 		n.StartTarget(1, i)
 	}
-	waitFor(t, "the first have started",
+	await.True(t, "the first have started",
 		func() bool { return strings.Count(r.errs.String(), "started") == maxLiveStreams })
 	for i := maxLiveStreams; i < len(names); i++ {
 		n.StartTarget(1, i)
 		n.AppendOutput(1, i, []byte("broken\n"))
 		n.FinishTarget(1, i, saltpeter.Failed, 3)
 	}
-	waitFor(t, "the failures", func() bool {
+	await.True(t, "the failures", func() bool {
 		return strings.Count(r.errs.String(), "✗ failed 3") == 20 && strings.Count(r.out.String(), "broken\n") == 20
 	})
 	cancel()
@@ -432,14 +431,16 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 }
 
 // Following continues while the cluster has no leader or its only node restarts.
-func TestFollowRetriesWithoutLeader(t *testing.T) {
+func TestFollowRetriesWithoutLeader(t *testing.T) { synctest.Test(t, testFollowRetriesWithoutLeader) }
+
+func testFollowRetriesWithoutLeader(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "-f", "-m", "m")
-	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	n.StartTarget(1, 0)
-	waitFor(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
+	await.True(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
 	n.InjectError(nil)
 	n.AppendOutput(1, 0, []byte("there\n"))
 	n.FinishTarget(1, 0, saltpeter.OK, 0)
@@ -457,9 +458,11 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	var both syncBuffer
 	c := &cli{
-		processEnv: processEnv{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }},
-		addr:       serve(t, n),
-		color:      "never",
+		processEnv: processEnv{
+			out: &both, errOut: &both, now: n.Now, dial: dialTestServer, getenv: func(string) string { return "" },
+		},
+		addr:  serve(t, n),
+		color: "never",
 	}
 	cl, err := c.apiClient()
 	if err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -30,6 +31,10 @@ func newNodeWithFailedDump() *apitest.Node {
 }
 
 func TestMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
+	synctest.Test(t, testMistypedFilterGetsSuggestionAndKeepsExitCode)
+}
+
+func testMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
 	n := newNodeWithFailedDump()
 	for _, test := range []struct {
 		line string
@@ -70,7 +75,9 @@ func TestRunsPointsToFailuresInOtherStates(t *testing.T) {
 	assertCommandPrints(t, n, "runs --state ok,unsuccessful", exitUsage, "can't be combined")
 }
 
-func TestRemovedJobKeepsItsHistory(t *testing.T) {
+func TestRemovedJobKeepsItsHistory(t *testing.T) { synctest.Test(t, testRemovedJobKeepsItsHistory) }
+
+func testRemovedJobKeepsItsHistory(t *testing.T) {
 	n := newNodeWithFailedDump()
 	n.RemoveJob("dump")
 	assertCommandPrints(t, n, "logs dump --since 2h", 0, "access denied")
@@ -100,6 +107,10 @@ func TestRunsShowHasWholeOneOffCommand(t *testing.T) {
 }
 
 func TestStartWarnsAboutUnmatchedMachines(t *testing.T) {
+	synctest.Test(t, testStartWarnsAboutUnmatchedMachines)
+}
+
+func testStartWarnsAboutUnmatchedMachines(t *testing.T) {
 	n, addr := serveWithFakeSalt(t)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "match", "-m", "db07,bd07")
 	if code != 0 || !strings.Contains(errs, "don't match bd07 now, so it won't run there; did you mean db07?") {

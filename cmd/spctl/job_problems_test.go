@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
@@ -36,17 +37,19 @@ func TestCommandsShowOpenProblems(t *testing.T) {
 		{"start repaired --failed", []string{"is not failing"}},
 	} {
 		t.Run(test.command, func(t *testing.T) {
-			n := apitest.New()
-			hung := n.AddJobsWithProblems()
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.New()
+				hung := n.AddJobsWithProblems()
 
-			_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields(test.command)...)
+				_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields(test.command)...)
 
-			got := strings.ReplaceAll(out+errs, hung.ID, "RUN")
-			for _, want := range test.want {
-				if !strings.Contains(got, want) {
-					t.Errorf("output does not contain %q:\n%s", want, got)
+				got := strings.ReplaceAll(out+errs, hung.ID, "RUN")
+				for _, want := range test.want {
+					if !strings.Contains(got, want) {
+						t.Errorf("output does not contain %q:\n%s", want, got)
+					}
 				}
-			}
+			})
 		})
 	}
 }

@@ -22,6 +22,7 @@ func TestJobsFilterByName(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.Transport = newTestTransport()
 	for _, oldNode := range []bool{false, true} {
 		listRequests := 0
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -83,9 +84,11 @@ func TestNotifyScreens(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := newNotifyingNode()
-			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
-			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
+			synctest.Test(t, func(t *testing.T) {
+				n := newNotifyingNode()
+				code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
+				apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
+			})
 		})
 	}
 	failing := newNotifyingNode()

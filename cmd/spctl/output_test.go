@@ -32,6 +32,7 @@ func TestWriteErrorFailsCommand(t *testing.T) {
 			errOut:     &errs,
 			now:        n.Now,
 			socketPath: "/nonexistent",
+			dial:       dialTestServer,
 			getenv:     func(string) string { return "" },
 		}
 		code := run(t.Context(), env, append([]string{"--addr", addr}, strings.Fields(line)...))

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -63,6 +64,10 @@ func TestPlannedStartIsShownAndCanceled(t *testing.T) {
 }
 
 func TestPlannedStartWarnsAboutUnmatchedMachines(t *testing.T) {
+	synctest.Test(t, testPlannedStartWarnsAboutUnmatchedMachines)
+}
+
+func testPlannedStartWarnsAboutUnmatchedMachines(t *testing.T) {
 	n, addr := serveWithFakeSalt(t)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "match", "--at", "02:30", "-m", "db07,bd07")
 	if code != 0 || !strings.Contains(errs, "don't match bd07 now") {

@@ -76,6 +76,7 @@ func TestStartAsksIfRebootCanFollow(t *testing.T) {
 		var out syncBuffer
 		env := processEnv{
 			in: strings.NewReader("n\n"), out: &out, errOut: &out, now: n.Now, stdinTTY: tty.in, stdoutTTY: tty.out,
+			dial:   dialTestServer,
 			getenv: func(name string) string { return map[string]string{"SPCTL_ADDR": addr}[name] },
 		}
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -66,6 +67,10 @@ func assertFitsWidth(t *testing.T, output string, width int) {
 }
 
 func TestReportGroupsFailuresByJobAndMessage(t *testing.T) {
+	synctest.Test(t, testReportGroupsFailuresByJobAndMessage)
+}
+
+func testReportGroupsFailuresByJobAndMessage(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", nil)
 	n.AddJob("poll", nil)
@@ -89,6 +94,10 @@ func TestReportGroupsFailuresByJobAndMessage(t *testing.T) {
 }
 
 func TestReportOfABadNightFitsTwoScreens(t *testing.T) {
+	synctest.Test(t, testReportOfABadNightFitsTwoScreens)
+}
+
+func testReportOfABadNightFitsTwoScreens(t *testing.T) {
 	n := apitest.New()
 	for i := range 30 {
 		job := fmt.Sprintf("job-%02d", i)
@@ -173,6 +182,7 @@ func TestReportListsRunsOfOlderNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(node)
+	proxy.Transport = newTestTransport()
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.URL.Path = strings.Replace(r.URL.Path, "failed-runs", "unknown", 1)
 		r.URL.Path = strings.Replace(r.URL.Path, "departures", "unknown", 1)
@@ -184,7 +194,9 @@ func TestReportListsRunsOfOlderNode(t *testing.T) {
 	assertMatches(t, out+errs, "^"+failedRun)
 }
 
-func TestReportNamesKilledMachine(t *testing.T) {
+func TestReportNamesKilledMachine(t *testing.T) { synctest.Test(t, testReportNamesKilledMachine) }
+
+func testReportNamesKilledMachine(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")

@@ -4,12 +4,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func TestStatesCommands(t *testing.T) {
+func TestStatesCommands(t *testing.T) { synctest.Test(t, testStatesCommands) }
+
+func testStatesCommands(t *testing.T) {
 	n := apitest.New()
 	older, newer := n.AddStateRuns()
 	addr := serve(t, n)
@@ -39,7 +42,9 @@ func TestStatesCommands(t *testing.T) {
 	}
 }
 
-func TestWhyCountsOtherStateLines(t *testing.T) {
+func TestWhyCountsOtherStateLines(t *testing.T) { synctest.Test(t, testWhyCountsOtherStateLines) }
+
+func testWhyCountsOtherStateLines(t *testing.T) {
 	n := apitest.New()
 	n.AddStateRuns()
 	run := n.AddRun("highstate", n.Now(), "web-1", "web-2", "web-3", "web-4")

@@ -3,13 +3,16 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func TestMissingOutputReportsReason(t *testing.T) {
+func TestMissingOutputReportsReason(t *testing.T) { synctest.Test(t, testMissingOutputReportsReason) }
+
+func testMissingOutputReportsReason(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", func(*saltpeter.JobStatus) {})
 	var ids []string

@@ -93,7 +93,7 @@ func TestShadowSkipsAreNotProblems(t *testing.T) {
 	if !strings.Contains(out, "left to another scheduler") || strings.Contains(out, "spctl start") {
 		t.Error(out)
 	}
-	resp, err := http.Get(addr + "/api/v1/overview")
+	resp, err := (&http.Client{Transport: newTestTransport()}).Get(addr + "/api/v1/overview")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,13 +11,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // newFakeBackupServer starts a server that sends and accepts backups like a node. It returns the address, the backup
@@ -171,16 +172,16 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 	}
 }
 
-func TestRestoreShowsProgress(t *testing.T) {
-	t.Parallel()
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+func TestRestoreShowsProgress(t *testing.T) { synctest.Test(t, testRestoreShowsProgress) }
+
+func testRestoreShowsProgress(t *testing.T) {
+	addr := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"restored_parts": 3}`)
 	}))
-	defer node.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithCancel(await.Context(t))
 	defer cancel()
 	var printed string
-	c := &cli{addr: node.URL, processEnv: processEnv{getenv: func(string) string { return "" }}}
+	c := &cli{addr: addr, processEnv: processEnv{dial: dialTestServer, getenv: func(string) string { return "" }}}
 	c.errOut = writerFunc(func(line []byte) { printed = string(line); cancel() })
 
 	err := c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {

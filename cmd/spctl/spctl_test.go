@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -53,9 +53,7 @@ func serve(t *testing.T, n *apitest.Node) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := httptest.NewServer(s.Handler(server.OriginNetwork))
-	t.Cleanup(srv.Close)
-	return srv.URL
+	return startServer(t, s.Handler(server.OriginNetwork))
 }
 
 // authWarningLine is the last line on standard error when authentication is off.
@@ -67,7 +65,7 @@ func runSpctl(
 ) (code int, out, errs string) {
 	var o, e syncBuffer
 	env := processEnv{
-		out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent",
+		out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent", dial: dialTestServer,
 		getenv: func(name string) string {
 			if v, ok := vars[name]; ok {
 				return v
@@ -330,12 +328,14 @@ func TestScreens(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			n := apitest.SampleNode()
-			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, test.args...)
-			if test.name == "version" {
-				out = regexp.MustCompile(`"version":"devel[^"]*"`).ReplaceAllString(out, `"version":"BUILD"`)
-			}
-			apitest.AssertGolden(t, test.name+".golden", transcript(code, out, errs, test.args))
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.SampleNode()
+				code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, test.args...)
+				if test.name == "version" {
+					out = regexp.MustCompile(`"version":"devel[^"]*"`).ReplaceAllString(out, `"version":"BUILD"`)
+				}
+				apitest.AssertGolden(t, test.name+".golden", transcript(code, out, errs, test.args))
+			})
 		})
 	}
 }
@@ -398,7 +398,9 @@ func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 	}
 }
 
-func TestUnreachable(t *testing.T) {
+func TestUnreachable(t *testing.T) { synctest.Test(t, testUnreachable) }
+
+func testUnreachable(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -416,7 +418,9 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-func TestNotAuthenticated(t *testing.T) {
+func TestNotAuthenticated(t *testing.T) { synctest.Test(t, testNotAuthenticated) }
+
+func testNotAuthenticated(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs")
@@ -590,6 +594,7 @@ func TestAddressPrecedence(t *testing.T) {
 			errOut:     io.Discard,
 			now:        n.Now,
 			socketPath: socket,
+			dial:       dialTestServer,
 			getenv:     func(k string) string { return vars[k] },
 		}, append(args, "jobs", "pause", "rotate_certs"))
 	}

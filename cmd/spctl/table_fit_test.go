@@ -7,12 +7,12 @@ import (
 	"go/parser"
 	"go/token"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
@@ -25,12 +25,10 @@ import (
 // arguments.
 func tablePrinters(t *testing.T, c *cli) map[string]any {
 	answering := func(answer any) *client.Client {
-		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		c.addr = startServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			json.NewEncoder(w).Encode(answer)
 		}))
-		t.Cleanup(node.Close)
-		c.addr = node.URL
 		cl, err := c.apiClient()
 		if err != nil {
 			t.Fatal(err)
@@ -131,7 +129,7 @@ func printFilledTable(t *testing.T, builder, textFormat string, width int) strin
 	var out, errs strings.Builder
 	c := &cli{format: formatTable, color: "never", processEnv: processEnv{
 		out: &out, errOut: &errs, stdoutTTY: width > 0, termWidth: width,
-		now: apitest.New().Now, getenv: func(string) string { return "" },
+		now: apitest.New().Now, dial: dialTestServer, getenv: func(string) string { return "" },
 	}}
 	printer := reflect.ValueOf(tablePrinters(t, c)[builder])
 	if !printer.IsValid() {
@@ -165,14 +163,16 @@ func TestEveryTableFitsTerminalWithWholeValues(t *testing.T) {
 	for _, builder := range builders {
 		for _, text := range texts {
 			t.Run(builder+"/"+text.name, func(t *testing.T) {
-				piped := printFilledTable(t, builder, text.format, 0)
-				if strings.Count(piped, "\n") < 2 {
-					t.Fatalf("no table was printed: %q", piped)
-				}
+				synctest.Test(t, func(t *testing.T) {
+					piped := printFilledTable(t, builder, text.format, 0)
+					if strings.Count(piped, "\n") < 2 {
+						t.Fatalf("no table was printed: %q", piped)
+					}
 
-				for _, width := range []int{70, 80, 120} {
-					assertFittedFrom(t, printFilledTable(t, builder, text.format, width), piped, width)
-				}
+					for _, width := range []int{70, 80, 120} {
+						assertFittedFrom(t, printFilledTable(t, builder, text.format, width), piped, width)
+					}
+				})
 			})
 		}
 	}

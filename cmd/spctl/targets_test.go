@@ -4,15 +4,16 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // fakeSalt fakes several Salt masters and their machines. One machine is unknown to all masters.
@@ -149,9 +150,7 @@ func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := httptest.NewServer(s.Handler(server.OriginNetwork))
-	t.Cleanup(srv.Close)
-	return n, srv.URL
+	return n, startServer(t, s.Handler(server.OriginNetwork))
 }
 
 func TestTargetsCommand(t *testing.T) {
@@ -222,33 +221,35 @@ func TestStartConfirmation(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			n := apitest.New()
-			n.AddJob("all", nil)
-			n.AddJob("some", func(j *saltpeter.JobStatus) { j.Job.NumberOfTargets = 3 })
-			s, err := server.New(server.Config{Node: n, Machines: fixedSizeFleet{size: tt.size}, Now: n.Now})
-			if err != nil {
-				t.Fatal(err)
-			}
-			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
-			defer srv.Close()
-			var errs syncBuffer
-			env := processEnv{
-				in:        strings.NewReader(tt.answer),
-				out:       io.Discard,
-				errOut:    &errs,
-				stdinTTY:  tt.stdinTTY,
-				stdoutTTY: tt.stdoutTTY,
-				now:       n.Now,
-				getenv:    func(string) string { return "" },
-			}
-			code := run(t.Context(), env, append([]string{"--addr", srv.URL, "start"}, strings.Fields(tt.args)...))
-			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.wantPrompt ||
-				code != tt.code {
-				t.Errorf("unexpected prompt or exit code: prompted %v, exit %d: %s", asked, code, &errs)
-			}
-			if started := len(n.Actors()) > 0; started != (code == 0) {
-				t.Errorf("started = %v, want a start only with exit code 0", started)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				n := apitest.New()
+				n.AddJob("all", nil)
+				n.AddJob("some", func(j *saltpeter.JobStatus) { j.Job.NumberOfTargets = 3 })
+				s, err := server.New(server.Config{Node: n, Machines: fixedSizeFleet{size: tt.size}, Now: n.Now})
+				if err != nil {
+					t.Fatal(err)
+				}
+				addr := startServer(t, s.Handler(server.OriginNetwork))
+				var errs syncBuffer
+				env := processEnv{
+					in:        strings.NewReader(tt.answer),
+					out:       io.Discard,
+					errOut:    &errs,
+					stdinTTY:  tt.stdinTTY,
+					stdoutTTY: tt.stdoutTTY,
+					now:       n.Now,
+					dial:      dialTestServer,
+					getenv:    func(string) string { return "" },
+				}
+				code := run(t.Context(), env, append([]string{"--addr", addr, "start"}, strings.Fields(tt.args)...))
+				asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] ")
+				if asked != tt.wantPrompt || code != tt.code {
+					t.Errorf("unexpected prompt or exit code: prompted %v, exit %d: %s", asked, code, &errs)
+				}
+				if started := len(n.Actors()) > 0; started != (code == 0) {
+					t.Errorf("started = %v, want a start only with exit code 0", started)
+				}
+			})
 		})
 	}
 }
@@ -270,6 +271,7 @@ func TestConfirmationInterrupted(t *testing.T) {
 		stdinTTY:  true,
 		stdoutTTY: true,
 		now:       n.Now,
+		dial:      dialTestServer,
 		getenv:    func(string) string { return "" },
 	}
 	go func() {
@@ -277,7 +279,7 @@ func TestConfirmationInterrupted(t *testing.T) {
 			"--addr", serve(t, n), "start", "j", "-m", strings.Join(strings.Fields(manyMachines(11)), ","),
 		})
 	}()
-	waitFor(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
+	await.True(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
 	cancel()
 	if got := <-code; got != exitInterrupted || len(n.Actors()) > 0 {
 		t.Errorf("exit %d, want exitInterrupted and no changes: %s", got, &errs)
@@ -311,7 +313,9 @@ func TestDoctorCommand(t *testing.T) {
 	}
 }
 
-func TestStatusShowsSaltMasters(t *testing.T) {
+func TestStatusShowsSaltMasters(t *testing.T) { synctest.Test(t, testStatusShowsSaltMasters) }
+
+func testStatusShowsSaltMasters(t *testing.T) {
 	n, addr := serveWithFakeSalt(t)
 	n.Configure(func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherSalt })
 	for name, args := range map[string][]string{"status-salt": {"status"}, "cluster-salt": {"cluster", "status"}} {

@@ -33,6 +33,7 @@ func runOnTerminalAt(t *testing.T, n *apitest.Node, addr, typed string, args ...
 		errWidth:   80,
 		now:        n.Now,
 		socketPath: "/nonexistent",
+		dial:       dialTestServer,
 		getenv:     func(name string) string { return map[string]string{"SPCTL_ADDR": addr, "NO_COLOR": "1"}[name] },
 	}, args)
 	return code, o.String(), e.String()
@@ -105,9 +106,10 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 	addr := serve(t, n)
 	for i, want := range []bool{true, false} {
 		var o, e syncBuffer
-		run(t.Context(), processEnv{out: &o, errOut: &e, now: n.Now, getenv: func(name string) string {
-			return map[string]string{"SPCTL_ADDR": addr, "HOME": home}[name]
-		}}, []string{"jobs"})
+		run(t.Context(), processEnv{out: &o, errOut: &e, now: n.Now, dial: dialTestServer,
+			getenv: func(name string) string {
+				return map[string]string{"SPCTL_ADDR": addr, "HOME": home}[name]
+			}}, []string{"jobs"})
 		if strings.Contains(e.String(), api.Banner) != want {
 			t.Errorf("call %d: stderr = %s, want the auth warning on the first call only", i+1, e.String())
 		}

@@ -172,6 +172,7 @@ func TestAuthWarning(t *testing.T) {
 		var out, errs syncBuffer
 		env := processEnv{
 			out: &out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" },
+			dial: dialTestServer,
 		}
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))
 		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning ||
