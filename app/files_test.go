@@ -8,6 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // A reload through any node immediately reports the result for the leader's files: they became active, they have
@@ -104,7 +105,7 @@ func TestRevertedFilesActivateOnStandaloneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		a, stop := startNode(t, o)
-		waitFor(t, "job "+job+" is in force", func() bool { _, ok := a.state.View().Job(job); return ok })
+		await.True(t, "job "+job+" to be active", func() bool { _, ok := a.state.View().Job(job); return ok })
 		stop()
 	}
 }

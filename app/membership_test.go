@@ -23,6 +23,7 @@ import (
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
@@ -216,7 +217,7 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- a.membership.Run(ctx) }()
-		waitFor(t, "it says what it waits for",
+		await.True(t, "a problem that names the address",
 			func() bool { return strings.Contains(a.membership.Problem(), unreachableAddr) })
 		cancel()
 		if err := <-done; err != nil {
@@ -265,12 +266,12 @@ func TestHealthDetectsDuplicateCluster(t *testing.T) {
 	b, stop := startNode(t, Options{Node: second})
 	defer stop()
 	want := "the node at " + secondAddr + " belongs to cluster " + otherClusterID
-	waitFor(t, want, func() bool {
+	await.True(t, want, func() bool {
 		got, err := a.members.Health(t.Context())
 		return err == nil && !got.Healthy && strings.HasPrefix(got.Checks[0].Text, want)
 	})
 	for _, side := range []*App{a, b} { // b must report it too, although it was only queried
-		waitFor(t, "both sides say so", func() bool {
+		await.True(t, "both sides to report it", func() bool {
 			cl, err := side.members.Cluster(t.Context())
 			return err == nil && !cl.Healthy && len(cl.Faults) == 1 &&
 				strings.Contains(side.status().ClusterFaults[0], "belongs to cluster")
@@ -303,12 +304,10 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := b.Run(ctx); !errors.Is(err, ErrRestart) || b.membership.NodeID == a.membership.NodeID {
+	if err := b.Run(await.Context(t)); !errors.Is(err, ErrRestart) || b.membership.NodeID == a.membership.NodeID {
 		t.Fatal(err)
 	}
-	waitFor(t, "two members", func() bool { return len(a.node.Members()) == 2 })
+	await.True(t, "two members", func() bool { return len(a.node.Members()) == 2 })
 }
 
 // A member must not start from an older copy of its data directory, whichever other node is up to detect that. A member

@@ -16,6 +16,7 @@ import (
 )
 
 func TestStateMetricsCollector(t *testing.T) {
+	start := time.Now().Truncate(time.Second)
 	node := newStandaloneApp(t)
 	problems := func() []saltpeter.Problem {
 		return []saltpeter.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
@@ -27,8 +28,8 @@ func TestStateMetricsCollector(t *testing.T) {
 	registry.MustRegister(stateMetricsCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
 	got := gatherMetrics(t, registry)
 	end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0)
-	if time.Since(end).Abs() > time.Minute {
-		t.Errorf("run end time = %s, want within a minute of now", end)
+	if end.Before(start) || end.After(time.Now()) {
+		t.Errorf("run end time = %s, want between %s and now", end, start)
 	}
 	delete(got, "saltpeter_job_last_run_end_timestamp_seconds backup")
 	want := map[string]float64{
@@ -58,6 +59,7 @@ func TestStateMetricsCollector(t *testing.T) {
 
 func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	const success, duration = "saltpeter_job_last_success_timestamp_seconds ", "saltpeter_job_last_duration_seconds "
+	start := time.Now().Truncate(time.Second)
 	store := apptest.NewStoreWithRules(t, fsm.CodeRules4)
 	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
 	for job, code := range map[string]int{"bad": 1, "good": 0} {
@@ -78,13 +80,13 @@ func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	}
 	store.MustApply(fsm.NewestRules())
 	got := gatherMetrics(t, registry)
-	if age := time.Since(time.Unix(int64(got[success+"good"]), 0)); age.Abs() > time.Minute {
-		t.Errorf("the last success of the good job is %s old", age)
+	if at := time.Unix(int64(got[success+"good"]), 0); at.Before(start) || at.After(time.Now()) {
+		t.Errorf("the last success of the good job is at %s, want between %s and now", at, start)
 	}
 	if value, ok := got[success+"bad"]; !ok || value != 0 {
 		t.Errorf("the last success of the bad job is %v (present: %t), want 0", value, ok)
 	}
-	if seconds := got[duration+"bad"]; seconds <= 0 || seconds > 60 {
+	if seconds := got[duration+"bad"]; seconds <= 0 || seconds > time.Since(start).Seconds()+1 {
 		t.Errorf("the last duration of the bad job is %v seconds", seconds)
 	}
 	for _, name := range []string{success + "new", duration + "new"} {

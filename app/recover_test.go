@@ -4,11 +4,11 @@ import (
 	"context"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -36,21 +36,11 @@ func startNode(t *testing.T, opts Options) (*App, func()) {
 	}
 }
 
-// waitFor polls condition for up to 20 seconds, which are simulated inside a synctest bubble.
-func waitFor(t *testing.T, description string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after 20s: %s", description)
-		}
-	}
-}
-
 // Targets that a recovered node knows as launched may have run long ago under the lost majority, so they must not get a
 // grant. The node must also admit no members before the new epoch begins.
 func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	dir, node := setUpNode(t)
-	text := "saltpeter_config: {launcher: local, auth: none}\n" +
+	text := "saltpeter_config: {launcher: local, auth: none, silence_to_ping: 10m, start_window: 15m}\n" +
 		"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -67,7 +57,7 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	opts := Options{Node: node}
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	a, stop := startNode(t, opts)
-	waitFor(t, "the files are in force", func() bool { _, ok := a.state.View().Job("j"); return ok })
+	await.True(t, "the files to be active", func() bool { _, ok := a.state.View().Job("j"); return ok })
 	run, err := a.apiBackend.Start(t.Context(), saltpeter.Actor{Name: "tester"},
 		saltpeter.StartRequest{Job: "j", Key: "k"})
 	if err != nil {
@@ -75,7 +65,7 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	}
 	ref := saltpeter.TargetRef{Run: run.Num}
 	target := func(a *App) saltpeter.Target { got, _ := a.state.View().Target(ref); return got }
-	waitFor(t, "the run is launched", func() bool { return target(a).State == saltpeter.Launched })
+	await.True(t, "the launch", func() bool { return target(a).State == saltpeter.Launched })
 	launch, epoch := target(a).Launch, a.state.View().Epoch()
 	stop()
 
@@ -86,12 +76,14 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	if _, err := a.admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
 		t.Error("a join was accepted before the new epoch")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	client := ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills}
 	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
-	// Start blocks until there is a leader.
-	got, err := ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills}.Start(ctx, saltpeter.GrantRequest{
-		Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1,
+	request := saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1}
+	var got saltpeter.GrantResponse
+	// Start waits for a leader, and so is the first request that the leader gets. But it waits only for seconds.
+	await.True(t, "a leader", func() bool {
+		got, err = client.Start(await.Context(t), request)
+		return saltpeter.CodeOf(err) != saltpeter.CodeNoLeader
 	})
 	if err != nil || got.Granted {
 		t.Errorf("Start by a wrapper of the old epoch = %+v, %v, want no grant", got, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // pushOfSettings returns a push that adds a file with the given text to the usual one.
@@ -41,7 +42,7 @@ func mustPush(t *testing.T, a *App, push api.ConfigPush) api.ConfigPushed {
 func startConfiguredNode(t *testing.T, opts Options) (*App, func()) {
 	t.Helper()
 	a, stop := startNode(t, opts)
-	waitFor(t, "a configuration is active", func() bool {
+	await.True(t, "an active configuration", func() bool {
 		return a.caughtUp.Load() && a.state.View().Revision().Number > 0
 	})
 	return a, stop
@@ -49,7 +50,9 @@ func startConfiguredNode(t *testing.T, opts Options) (*App, func()) {
 
 func waitForWarning(t *testing.T, a *App, text string) {
 	t.Helper()
-	waitFor(t, "the status says "+text, func() bool { return strings.Contains(fmt.Sprint(a.status().Problems), text) })
+	await.True(t, "the status to say "+text, func() bool {
+		return strings.Contains(fmt.Sprint(a.status().Problems), text)
+	})
 }
 
 // writeKeyPair writes a certificate and its key into one file, and returns the path.
@@ -75,7 +78,7 @@ func TestTLSSettingsApplyAtOnce(t *testing.T) {
 		mustPush(t, a, pushOfSettings(a, "saltpeter_config: {api_tls_cert: "+path+", api_tls_key: "+path+"}"))
 	}
 	waitForSerial := func(want int64) {
-		waitFor(t, fmt.Sprint("the API serves certificate ", want), func() bool {
+		await.True(t, fmt.Sprint("the API to serve certificate ", want), func() bool {
 			conn, err := tls.Dial("tcp", a.listenAddrs.API[0], &tls.Config{InsecureSkipVerify: true})
 			if err != nil {
 				_, isPlain := err.(tls.RecordHeaderError)
@@ -126,7 +129,7 @@ func TestNodeStartsDespitePushedPort(t *testing.T) {
 			before := a.listenAddrs
 
 			pushed := mustPush(t, a, pushOfSettings(a, text))
-			waitFor(t, "the settings are saved", a.files.IsPushed)
+			await.True(t, "the settings to be saved", a.files.IsPushed)
 			stop()
 			a, stop = startConfiguredNode(t, Options{Node: node})
 			defer stop()

@@ -11,16 +11,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // newHTTPClient returns a client that opens a new connection to addr for each request.
 func newHTTPClient(network, addr string) *http.Client {
-	return &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
+	return &http.Client{Timeout: await.Limit, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, addr)
 		}}}
@@ -48,7 +48,15 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 		}
 		return err
 	}
-	waitFor(t, "the node answers", func() bool { return request(socket, http.MethodGet, "/healthz") == nil })
+	// A node that starts slowly answers with 503 at first, and would refuse the request to init.
+	await.True(t, "the end of the startup", func() bool {
+		resp, err := socket.Get("http://localhost/healthz")
+		if err != nil {
+			return false
+		}
+		defer resp.Body.Close()
+		return resp.StatusCode == http.StatusOK
+	})
 
 	var clients sync.WaitGroup
 	stop := make(chan struct{})
@@ -72,7 +80,7 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 	if err := request(socket, http.MethodPost, "/api/v1/cluster/init"); err != nil {
 		t.Error(err)
 	}
-	waitFor(t, "the node leads its cluster", func() bool {
+	await.True(t, "the node to lead", func() bool {
 		resp, err := socket.Get("http://localhost/leader")
 		if err != nil {
 			t.Error(err)

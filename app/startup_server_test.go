@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // A node that starts slowly says so on the address where its API will listen. If the files have moved the API to
@@ -44,14 +45,14 @@ func TestStartupServerRespondsDuringSlowStart(t *testing.T) {
 			return resp.StatusCode, string(text)
 		}
 		socket := newHTTPClient("unix", node.Socket)
-		waitFor(t, "it says that it starts", func() bool {
+		await.True(t, "the startup message", func() bool {
 			status, text := getHealth(socket)
 			return status == http.StatusServiceUnavailable && strings.Contains(text, "this node is starting")
 		})
 		close(unblock)
 		settings := config.Load(node.ConfigDir).Settings
 		port := newHTTPClient("tcp", config.ListenAddresses(node, settings).API[0])
-		waitFor(t, "it answers", func() bool {
+		await.True(t, "a healthy node", func() bool {
 			socketStatus, _ := getHealth(socket)
 			portStatus, _ := getHealth(port)
 			return socketStatus == http.StatusOK && portStatus == http.StatusOK

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // newFakeSystemd listens on a NOTIFY_SOCKET for the test and returns a channel with the messages sent to it.
@@ -38,7 +39,7 @@ func newFakeSystemd(t *testing.T) <-chan string {
 func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 	t.Helper()
 	var received []string
-	for timeout := time.After(30 * time.Second); ; {
+	for timeout := time.After(await.Limit); ; {
 		select {
 		case m := <-messages:
 			received = append(received, m)

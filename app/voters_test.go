@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // voterMessages returns the types of the messages about too few voters that were due to the channels.
@@ -64,7 +65,7 @@ func (tc *testCluster) rename(id, name string) {
 	tc.adjustOptions = func(_ string, o *Options) { o.Node.Name = name }
 	tc.start(id)
 	for _, node := range tc.nodes {
-		waitFor(tc.t, "the new name of "+id, func() bool { return node.roster.NameOf(id) == name })
+		await.True(tc.t, "the new name of "+id, func() bool { return node.roster.NameOf(id) == name })
 	}
 }
 
@@ -77,7 +78,7 @@ func TestMembersSwapNames(t *testing.T) {
 
 		tc.rename("c", "n-b")
 
-		waitFor(tc.t, "a warning about the name", hasWarning)
+		await.True(tc.t, "a warning about the name", hasWarning)
 		_, err := tc.leader().members.Remove(tc.t.Context(), saltpeter.Actor{}, "n-b", true)
 		if err == nil || !strings.Contains(err.Error(), "several members") {
 			tc.t.Errorf("removal = %v, want a refusal of the ambiguous name", err)
@@ -85,6 +86,6 @@ func TestMembersSwapNames(t *testing.T) {
 
 		tc.rename("b", "n-c")
 
-		waitFor(tc.t, "the end of the warning", func() bool { return !hasWarning() })
+		await.True(tc.t, "the end of the warning", func() bool { return !hasWarning() })
 	})
 }

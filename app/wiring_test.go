@@ -36,6 +36,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/internal/wire"
@@ -501,7 +502,7 @@ func TestNewEpochDisconnectsWrappers(t *testing.T) {
 
 // G2: the lost nodes may have run these times, so they get a reason of their own.
 func TestRecoveryRecordsSkippedTimes(t *testing.T) {
-	n := newRealNode(t, "1m", "schedule: '0 0 1 1 *', command: 'true'")
+	n := newRealNode(t, "10m", "schedule: '0 0 1 1 *', command: 'true'")
 	now := time.Now()
 	setYear := func(year int) Hooks {
 		return Hooks{Wall: func() time.Time { return time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC).Add(time.Since(now)) }}
@@ -512,7 +513,7 @@ func TestRecoveryRecordsSkippedTimes(t *testing.T) {
 	editIdentity(t, n.config.DataDir, func(id map[string]any) { id["recovered"] = true })
 
 	n.start(setYear(2031))
-	waitFor(t, "a new epoch begins", func() bool { return n.state.View().Epoch() > epoch })
+	await.True(t, "a new epoch", func() bool { return n.state.View().Epoch() > epoch })
 
 	if skips := n.state.View().Skips("j"); len(skips) != 1 || skips[0].Reason != saltpeter.SkipRecovered {
 		t.Errorf("skips = %+v, want one because of the recovery", skips)

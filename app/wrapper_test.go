@@ -14,6 +14,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -34,7 +35,8 @@ func newRealNode(t *testing.T, heartbeat, jobKeys string) *realNode {
 		t.Fatal(err)
 	}
 	text := "saltpeter_config: {launcher: local, waiting_wrappers: false, default_wrapper_path: DIR/sp_wrapper,\n" +
-		"  default_wrapper_logdir: DIR/wrapper-log, heartbeat: " + heartbeat + ", lost_after: 5m}\n" +
+		"  default_wrapper_logdir: DIR/wrapper-log, heartbeat: " + heartbeat + ",\n" +
+		"  lost_after: 1h, silence_to_ping: 10m, start_window: 15m}\n" +
 		"j: {targets: local-1, " + jobKeys + "}\n"
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600); err != nil {
 		t.Fatal(err)
@@ -47,7 +49,7 @@ func (n *realNode) start(hooks Hooks) {
 	n.App = a
 	n.stop = sync.OnceFunc(stop)
 	n.t.Cleanup(n.stop)
-	waitFor(n.t, "the job is active", func() bool { return a.state.View().JobCount() > 0 })
+	await.True(n.t, "the job to be active", func() bool { return a.state.View().JobCount() > 0 })
 }
 
 func (n *realNode) startRun() {
@@ -65,8 +67,8 @@ func (n *realNode) target() saltpeter.Target {
 // waitForEnd returns the first run's target, once it has ended and its wrapper has exited.
 func (n *realNode) waitForEnd() saltpeter.Target {
 	n.t.Helper()
-	waitFor(n.t, "the run has ended", func() bool { return n.target().State.Final() })
-	waitFor(n.t, "the wrapper has exited", func() bool {
+	await.True(n.t, "the run's end", func() bool { return n.target().State.Final() })
+	await.True(n.t, "the wrapper's exit", func() bool {
 		processes, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 		return !slices.ContainsFunc(processes, func(path string) bool {
 			arguments, _ := os.ReadFile(path)
@@ -88,7 +90,7 @@ func (stalledLauncher) Resolve(
 
 // G1: a node that is rolled back grants a start again, and only the machine remembers it.
 func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
-	n := newRealNode(t, "1m", "schedule: never, command: 'printf x >> DIR/starts'")
+	n := newRealNode(t, "10m", "schedule: never, command: 'printf x >> DIR/starts'")
 	data, backup := n.dir+"/data", n.dir+"/backup"
 	n.start(Hooks{Launcher: func(l scheduler.Launcher) scheduler.Launcher { return stalledLauncher{l} }})
 	n.startRun()
@@ -115,14 +117,14 @@ func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
 
 // The heartbeats are too rare to repeat the kill, so it must reach the wrapper at once.
 func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
-	n := newRealNode(t, "1m",
-		`schedule: never, command: 'echo "is $WORD"; sleep 25', secrets: {WORD: {file: DIR/secret}}`)
+	n := newRealNode(t, "10m",
+		`schedule: never, command: 'echo "is $WORD"; sleep 600', secrets: {WORD: {file: DIR/secret}}`)
 	if err := os.WriteFile(n.dir+"/secret", []byte("swordfish\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n.start(Hooks{})
 	n.startRun()
-	waitFor(t, "there is output", func() bool { return n.target().Stored > 0 })
+	await.True(t, "output", func() bool { return n.target().Stored > 0 })
 
 	if _, err := n.apiBackend.Kill(t.Context(), saltpeter.Actor{Name: "ann"}, 1, nil); err != nil {
 		t.Fatal(err)
@@ -141,7 +143,7 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 
 // A node that learns of a kill from a snapshot isn't notified of it.
 func TestHeartbeatRepeatsMissedKill(t *testing.T) {
-	n := newRealNode(t, "1s", "schedule: never, command: 'sleep 25'")
+	n := newRealNode(t, "1s", "schedule: never, command: 'sleep 600'")
 	n.start(Hooks{Machine: func(o *fsm.Options) {
 		notify := o.Changed
 		o.Changed = func(change fsm.Change) {
@@ -150,7 +152,7 @@ func TestHeartbeatRepeatsMissedKill(t *testing.T) {
 		}
 	}})
 	n.startRun()
-	waitFor(t, "the command has started", func() bool { return n.target().StartedMillis != 0 })
+	await.True(t, "the command's start", func() bool { return n.target().StartedMillis != 0 })
 
 	if _, err := n.apiBackend.Kill(t.Context(), saltpeter.Actor{Name: "ann"}, 1, nil); err != nil {
 		t.Fatal(err)

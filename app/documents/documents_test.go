@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -115,7 +116,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 	}()
 	first, firstRuns := newFakeSearchServer(t)
 	second, secondRuns := newFakeSearchServer(t)
-	timeout := time.After(time.Minute)
+	timeout := time.After(await.Limit)
 	// next returns the run ID of the next document, and whether the second server received it.
 	next := func() (run string, fromSecond bool) {
 		for {
