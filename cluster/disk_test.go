@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // openDiskNode opens a single-node cluster with a real data directory and port.
@@ -26,7 +28,8 @@ func openDiskNode(t testing.TB, dir string, configure func(*Config)) (*Node, *te
 	var dialer net.Dialer
 	cfg := Config{ID: "a", ClusterID: "test", Dir: dir, FSM: fsm, Listener: listener, Advertise: "127.0.0.1:8890",
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }}
-	cfg.Timings = Timings{Heartbeat: 50 * time.Millisecond}
+	// The watchdog must not take the disk of a busy host for a hung one.
+	cfg.Timings = Timings{Heartbeat: 50 * time.Millisecond, StallTicks: int(await.Limit / time.Second)}
 	if configure != nil {
 		configure(&cfg)
 	}
@@ -39,7 +42,7 @@ func runNode(t testing.TB, n *Node) (stop func()) {
 	t.Helper()
 	runErr := make(chan error, 1)
 	go func() { runErr <- n.Run(context.Background()) }()
-	if _, err := n.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
+	if _, err := n.Barrier(await.Context(t)); err != nil {
 		t.Fatalf("no leader: %v", err)
 	}
 	return func() {
@@ -392,12 +395,12 @@ func TestCloseReleasesDirectoryAfterFailure(t *testing.T) {
 	}
 	runErr := make(chan error, 1)
 	go func() { runErr <- node.Run(context.Background()) }()
-	if _, err := node.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
+	if _, err := node.Barrier(await.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	log.setHooks(func([]*raft.Log) error { return writeErr }, nil)
 	// Force a write, because an idle leader writes nothing.
-	if _, err := node.Barrier(ctxCanceledAfter(30 * time.Second)); err == nil {
+	if _, err := node.Barrier(await.Context(t)); err == nil {
 		t.Error("Barrier succeeded although the log write failed")
 	}
 	if err := <-runErr; !errors.Is(err, writeErr) {

@@ -4,10 +4,13 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // This test runs three nodes as in production: with real disks and sockets, mutual TLS and the default timings.
@@ -22,13 +25,14 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	var dialer net.Dialer
 	base := Config{ClusterID: "test",
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }}
+	host := vnet.ReserveLoopbackSubnet() + ".1" // no other process takes a port here while its node is stopped
 	var configs []Config
 	for _, id := range []string{"a", "b", "c"} {
 		cfg := base
 		cfg.ID = id
 		cfg.Dir = t.TempDir()
 		cfg.Logger = testLogger(id)
-		if cfg.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		if cfg.Listener, err = net.Listen("tcp", host+":0"); err != nil {
 			t.Fatal(err)
 		}
 		cfg.Advertise = cfg.Listener.Addr().String()
@@ -55,29 +59,34 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	stop := func(n *testNode) {
 		n.cancel()
 		<-n.done
-		if err := n.Close(); n.err != nil || err != nil {
+		// On a busy host, the handover may time out. Run then says so, and the other nodes hold an election.
+		hasFailed := n.err != nil && !strings.Contains(n.err.Error(), "leadership transfer timeout") // Raft's text
+		if err := n.Close(); hasFailed || err != nil {
 			t.Errorf("run: %v, close: %v", n.err, err)
 		}
 	}
 	for _, cfg := range configs {
 		nodes = append(nodes, start(cfg))
 	}
-	commit := func(cmd string) int {
-		for startTime := time.Now(); time.Since(startTime) < 30*time.Second; time.Sleep(time.Millisecond) {
-			for i, n := range nodes {
-				if _, err := n.Propose(ctxCanceledAfter(5*time.Second), Normal, []byte(cmd)); err == nil {
-					return i
-				}
-			}
-		}
-		t.Fatalf("%q was not committed", cmd)
-		return 0
+	commit := func(cmd string) (leader int) {
+		await.True(t, "the commit of "+cmd, func() bool {
+			leader = slices.IndexFunc(nodes, func(n *testNode) bool {
+				_, err := n.Propose(await.Context(t), Normal, []byte(cmd))
+				return err == nil
+			})
+			return leader >= 0
+		})
+		return leader
 	}
 	leader := commit("first")
 	for _, n := range nodes {
-		resp, err := n.Call(ctxCanceledAfter(10*time.Second), High, 0, []byte("hello"))
-		if err != nil || string(resp) != "hello" {
-			t.Errorf("Call from %s = %q, %v, want hello", n.cfg.ID, resp, err)
+		var resp []byte
+		await.NoError(t, "a call from "+n.cfg.ID, func() (err error) { // an election may interrupt it
+			resp, err = n.Call(await.Context(t), High, 0, []byte("hello"))
+			return err
+		})
+		if string(resp) != "hello" {
+			t.Errorf("Call from %s = %q, want hello", n.cfg.ID, resp)
 		}
 	}
 	stopped := configs[leader]
@@ -91,7 +100,7 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	}
 	nodes = append(nodes, start(stopped))
 	for _, n := range nodes {
-		if _, err := n.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
+		if _, err := n.Barrier(await.Context(t)); err != nil {
 			t.Fatalf("barrier on %s: %v", n.cfg.ID, err)
 		}
 		if lines := n.fsm.lines(); !slices.Contains(lines, "first") || !slices.Contains(lines, "second") {

@@ -26,7 +26,6 @@ func TestWatchdogToleratesBusyProcess(t *testing.T) {
 			runtime.Gosched()
 		}
 	})
-	watching.Go(func() { watchdogErr <- node.watchdog(t.Context()) })
 	var stop atomic.Bool
 	defer stop.Store(true)
 	for range 50 * runtime.GOMAXPROCS(0) { // one scheduling round then takes half a second
@@ -35,6 +34,10 @@ func TestWatchdogToleratesBusyProcess(t *testing.T) {
 			}
 		}()
 	}
+
+	// Start the watchdog last. In an idle process, its ticks are so short that a slow disk would count as stalled.
+	watching.Go(func() { watchdogErr <- node.watchdog(t.Context()) })
+
 	select {
 	case err := <-watchdogErr:
 		t.Error(err)

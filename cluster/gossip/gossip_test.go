@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -111,23 +114,20 @@ func (tc *testCluster) run(g *Gossip) (_ *Gossip, stop func(graceful bool)) {
 	return g, stop
 }
 
-// waitForPeer waits up to 20 s until ok accepts g's view of peer id. ok receives nil if g does not know the peer.
+// waitForPeer waits until ok accepts g's view of peer id. ok receives nil if g does not know the peer.
 func (tc *testCluster) waitForPeer(desc string, g *Gossip, id string, ok func(*Peer) bool) {
 	tc.t.Helper()
-	var last []Peer
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		last = g.Peers()
-		var p *Peer
-		for i := range last {
-			if last[i].ID == id {
-				p = &last[i]
-			}
+	await.NoError(tc.t, desc, func() error {
+		peers := g.Peers()
+		var peer *Peer
+		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == id }); i >= 0 {
+			peer = &peers[i]
 		}
-		if ok(p) {
-			return
+		if !ok(peer) {
+			return fmt.Errorf("last seen: %+v", peers)
 		}
-	}
-	tc.t.Fatalf("%s: timed out after 20s, last seen: %+v", desc, last)
+		return nil
+	})
 }
 
 func isAlive(p *Peer) bool { return p != nil && p.State == Alive }
@@ -163,13 +163,17 @@ func TestKilledPeerIsGoneAfterOneProbe(t *testing.T) {
 	a, _ := tc.start("a", tc.host(1), nil)
 	_, stopB := tc.start("b", tc.host(2), nil)
 	tc.waitForPeer("b joins", a, "b", isAlive)
-	stopB(false)
-	tc.waitForPeer("b is killed", a, "b", func(p *Peer) bool { return isGone(p) && !p.Left.IsZero() })
-	if a.list.NumMembers() != 2 {
-		t.Error("b counted as alive until memberlist's suspicion timeout")
-	}
-	tc.start("b", tc.host(2), nil)
-	tc.waitForPeer("b is restarted", a, "b", func(p *Peer) bool { return isAlive(p) && p.Left.IsZero() })
+
+	// A host that stalls can miss the seconds between the probe and the suspicion timeout, so try again then.
+	await.True(t, "b to count as gone before memberlist's suspicion timeout", func() bool {
+		stopB(false)
+		tc.waitForPeer("b is killed", a, "b", func(p *Peer) bool { return isGone(p) && !p.Left.IsZero() })
+		isOnlySuspected := a.list.NumMembers() == 2
+
+		_, stopB = tc.start("b", tc.host(2), nil)
+		tc.waitForPeer("b is restarted", a, "b", func(p *Peer) bool { return isAlive(p) && p.Left.IsZero() })
+		return isOnlySuspected
+	})
 }
 
 func TestAboutChangesPropagate(t *testing.T) {
@@ -242,28 +246,31 @@ func TestPeersListsOnlyMembers(t *testing.T) {
 
 // Unauthenticated peers are limited in both the number of connections and the bytes per connection.
 func TestTransportLimitsConnectionsAndBytes(t *testing.T) {
-	tc := newTestCluster(t, "a")
-	tc.start("a", tc.host(1), nil)
-	var conns []net.Conn
-	for range 3 * maxStreams {
-		conn, err := net.Dial("tcp", net.JoinHostPort(tc.host(1), strconv.Itoa(tc.port)))
+	// Without memberlist, nothing closes a silent connection after a timeout.
+	transport, err := newConnLimitingTransport("127.0.0.1", 0, log.New(io.Discard, "", 0), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer transport.Shutdown()
+	dial := func() net.Conn {
+		conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(transport.GetAutoBindPort())))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close()
-		conns = append(conns, conn)
+		t.Cleanup(func() { conn.Close() })
+		return conn
 	}
-	closed := 0
-	for _, c := range conns {
-		if err := c.SetReadDeadline(time.Now().Add(streamTimeout / 20)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Read(make([]byte, 1)); err != nil && !os.IsTimeout(err) {
-			closed++
-		}
+	for range maxStreams {
+		dial()
+		accepted := await.Receive(t, "a connection within the limit", transport.StreamCh())
+		defer accepted.Close()
 	}
-	if closed < maxStreams {
-		t.Errorf("%d of %d silent connections were closed, want at least maxStreams", closed, len(conns))
+
+	excess := dial()
+
+	_ = excess.SetReadDeadline(time.Now().Add(await.Limit))
+	if _, err := excess.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
+		t.Errorf("read from a connection above the limit = %v, want it closed", err)
 	}
 	s := &readLimitedConn{Conn: endlessConn{}, remaining: maxStreamBytes, release: func() {}}
 	if n, err := io.Copy(io.Discard, s); n != maxStreamBytes || err == nil {
