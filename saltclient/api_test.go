@@ -1,12 +1,14 @@
 package saltclient
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,15 +17,18 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // fakeSaltAPI simulates salt-api (rest_cherrypy) in front of a master with the minions a, b and c.
 type fakeSaltAPI struct {
 	t *testing.T
 	*httptest.Server
+	dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil for a server with a real port
 
 	mu            sync.Mutex // guards the fields below
 	logins        int
@@ -39,15 +44,24 @@ func newFakeSaltAPI(t *testing.T) *fakeSaltAPI {
 	s := &fakeSaltAPI{
 		t: t, tokens: map[string]bool{}, tokenLifetime: 43200, queued: map[string][]http.HandlerFunc{}, jobResult: `{}`,
 	}
-	s.Server = httptest.NewServer(s)
-	t.Cleanup(s.Close)
+	s.Server = httptest.NewTestServer(t, s) // in memory, so that it also works with simulated time
+	s.dial = s.Client().Transport.(*http.Transport).DialContext
 	return s
+}
+
+// moveTo makes new clients use a server on a real port, until the test ends.
+func (s *fakeSaltAPI) moveTo(server *httptest.Server) {
+	s.Server = server
+	s.dial = nil
+	s.t.Cleanup(server.Close)
 }
 
 func (s *fakeSaltAPI) newClient(opts APIOptions) *API {
 	opts.URL = s.URL + "/"
 	opts.EAuth = "sharedsecret"
 	opts.User = "sp"
+	opts.Dial = s.dial
+	opts.Limit = cmp.Or(opts.Limit, await.Limit)
 	if opts.Password == nil {
 		opts.Password = func() (string, error) { return "hunter2", nil }
 	}
@@ -320,26 +334,24 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 		"ended once":  {handlers{sessionExpired}, known, nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newFakeSaltAPI(t)
-			timeout := testTimeout
-			if name == "hang" {
-				timeout = 2 * time.Second
-			}
-			a := s.newClient(APIOptions{Limit: timeout})
-			// Log in first, so that only the publish is under test.
-			if _, err := a.Resolve(t.Context(), listExpr("a")); err != nil {
-				t.Fatal(err)
-			}
-			s.queueResponses("test.ping", c.responses...)
-			_, err := a.Publish(t.Context(), pingPublication(c.target))
-			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) ||
-				(err != nil && !strings.Contains(err.Error(), c.text)) {
-				t.Errorf("%v, want %v with %q", err, c.want, c.text)
-			}
-			if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "token1") ||
-				strings.Contains(err.Error(), "<")) {
-				t.Errorf("the error leaks a password, a token or HTML: %v", err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				s := newFakeSaltAPI(t)
+				a := s.newClient(APIOptions{})
+				// Log in first, so that only the publish is under test.
+				if _, err := a.Resolve(t.Context(), listExpr("a")); err != nil {
+					t.Fatal(err)
+				}
+				s.queueResponses("test.ping", c.responses...)
+				_, err := a.Publish(t.Context(), pingPublication(c.target))
+				if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) ||
+					(err != nil && !strings.Contains(err.Error(), c.text)) {
+					t.Errorf("%v, want %v with %q", err, c.want, c.text)
+				}
+				if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "token1") ||
+					strings.Contains(err.Error(), "<")) {
+					t.Errorf("the error leaks a password, a token or HTML: %v", err)
+				}
+			})
 		})
 	}
 }
@@ -373,6 +385,7 @@ func TestAPIDoesNotFollowRedirects(t *testing.T) {
 
 func TestAPIUnreachableEndpoint(t *testing.T) {
 	s := newFakeSaltAPI(t)
+	s.moveTo(httptest.NewServer(s))
 	a := s.newClient(APIOptions{})
 	s.Close()
 	if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
@@ -380,7 +393,7 @@ func TestAPIUnreachableEndpoint(t *testing.T) {
 	}
 	tls := httptest.NewTLSServer(http.NotFoundHandler())
 	defer tls.Close()
-	a = NewAPI(APIOptions{URL: tls.URL, Password: func() (string, error) { return "", nil }})
+	a = NewAPI(APIOptions{URL: tls.URL, Limit: await.Limit, Password: func() (string, error) { return "", nil }})
 	if _, err := a.Health(t.Context()); !errors.Is(err, ErrUnreachable) ||
 		!strings.Contains(err.Error(), "certificate") {
 		t.Error(err)
@@ -395,8 +408,7 @@ func TestAPIUnreachableEndpoint(t *testing.T) {
 
 func TestAPICustomCA(t *testing.T) {
 	s := newFakeSaltAPI(t)
-	s.Server = httptest.NewTLSServer(s)
-	defer s.Close()
+	s.moveTo(httptest.NewTLSServer(s))
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
 	if err := os.WriteFile(file, cert, 0o600); err != nil {
@@ -474,13 +486,15 @@ func TestAPISessions(t *testing.T) {
 		}
 	})
 	t.Run("hangs", func(t *testing.T) { // Salt's own timeout is three minutes
-		s := newFakeSaltAPI(t)
-		s.queueResponses("/login", hangForever)
-		a := s.newClient(APIOptions{Limit: 100 * time.Millisecond})
-		if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
-			t.Fatal(err) // nothing can have been published
-		}
-		mustPublish(t, a)
+		synctest.Test(t, func(t *testing.T) {
+			s := newFakeSaltAPI(t)
+			s.queueResponses("/login", hangForever)
+			a := s.newClient(APIOptions{Limit: 100 * time.Millisecond})
+			if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
+				t.Fatal(err) // nothing can have been published
+			}
+			mustPublish(t, a)
+		})
 	})
 	t.Run("no password", func(t *testing.T) {
 		s := newFakeSaltAPI(t)
@@ -527,35 +541,37 @@ func TestAPIReturns(t *testing.T) {
 }
 
 func TestAPIPing(t *testing.T) {
-	s := newFakeSaltAPI(t)
-	a := s.newClient(APIOptions{})
-	s.queueResponses("jobs.list_job", respondWith(200, `{"return":[{"Result":{}}]}`), respondWith(500, ""),
-		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`),
-		respondWith(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
-	var up []string
-	onReply := func(m string) { up = append(up, m) }
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil ||
-		!slices.Equal(up, []string{"a", "c"}) {
-		t.Error(up, err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if err := a.Ping(ctx, Ping{Minions: []string{"a"}}, onReply); err != nil || len(up) != 2 {
-		t.Error("want no error and no new replies at the deadline, got:", up, err)
-	}
-	s.queueResponses("jobs.list_job", hangForever)
-	shortCtx := timeoutContext(t, 500*time.Millisecond)
-	if err := a.Ping(shortCtx, Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
-		t.Error("want ErrUnreachable when the job lookup hangs, got:", err)
-	}
-	s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrOutcomeUnknown) {
-		t.Error("want ErrOutcomeUnknown when the response names no minions, got:", err)
-	}
-	s.queueResponses("test.ping", errorPage(401, "Authorization error occurred."))
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrDenied) {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeSaltAPI(t)
+		a := s.newClient(APIOptions{})
+		s.queueResponses("jobs.list_job", respondWith(200, `{"return":[{"Result":{}}]}`), respondWith(500, ""),
+			respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`),
+			respondWith(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
+		var up []string
+		onReply := func(m string) { up = append(up, m) }
+		if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil ||
+			!slices.Equal(up, []string{"a", "c"}) {
+			t.Error(up, err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := a.Ping(ctx, Ping{Minions: []string{"a"}}, onReply); err != nil || len(up) != 2 {
+			t.Error("want no error and no new replies at the deadline, got:", up, err)
+		}
+		s.queueResponses("jobs.list_job", hangForever)
+		shortCtx := timeoutContext(t, 500*time.Millisecond)
+		if err := a.Ping(shortCtx, Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
+			t.Error("want ErrUnreachable when the job lookup hangs, got:", err)
+		}
+		s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
+		if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrOutcomeUnknown) {
+			t.Error("want ErrOutcomeUnknown when the response names no minions, got:", err)
+		}
+		s.queueResponses("test.ping", errorPage(401, "Authorization error occurred."))
+		if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrDenied) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestAPIKey(t *testing.T) {
@@ -672,9 +688,8 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 		t.Errorf("info with a canceled context = %+v, want masterInfoPendingNote", h)
 	}
 	checkHealth()
-	for s.callCount("test.ping") < 2 { // the second Health call publishes before it waits
-		time.Sleep(time.Millisecond)
-	}
+	// The second Health call publishes before it waits.
+	await.True(t, "the second ping", func() bool { return s.callCount("test.ping") >= 2 })
 	close(release)
 	wg.Wait()
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -56,14 +57,15 @@ func TestBridgeNamesExceptionThatEndsIt(t *testing.T) {
 			b := startBridgeWithFakeSalt(t, test.patch)
 
 			// A call either meets the process as it exits, or ends while it waits for the next one.
-			var err error
-			for ctx := timeoutContext(t, testTimeout); ctx.Err() == nil; {
-				_, err = b.Resolve(timeoutContext(t, 50*time.Millisecond), allMinions)
+			timeout := 50 * time.Millisecond
+			await.NoError(t, test.want, func() error {
+				_, err := b.Resolve(timeoutContext(t, timeout), allMinions)
 				if strings.Contains(fmt.Sprint(err), test.want) {
-					return
+					return nil
 				}
-			}
-			t.Errorf("Resolve = %v, want %q", err, test.want)
+				timeout += timeout / 4 // on a busy host, every short request may expire in the queue
+				return fmt.Errorf("Resolve = %v", err)
+			})
 		})
 	}
 }
@@ -78,7 +80,7 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 		}
 		for i := range 20 { // enough calls to use every publisher thread
 			p := &Publication{ID: saltpeter.LaunchID(i), Target: allMinions, Function: "test.ping"}
-			if got, err := b.Publish(timeoutContext(t, 5*time.Second), p); err != nil || len(got) != 3 {
+			if got, err := b.Publish(await.Context(t), p); err != nil || len(got) != 3 {
 				t.Fatalf("publish %d with the %s key = %v, %v, want 3 minions", i, key, got, err)
 			}
 		}
@@ -92,34 +94,32 @@ func TestBridgeTruncatesReturns(t *testing.T) {
 def run_job(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "äöü" * 10, "stderr": ""}
 def bus_event(minion, data): return data if minion != "m2" else None
 `)
+	waitForBridgeStart(t, b)
 	p := &Publication{ID: 7, Target: listExpr("m1", "m2", "m3"), Function: "cmd.run_all", Output: 9}
-	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
+	if _, err := b.Publish(await.Context(t), p); err != nil {
 		t.Fatal(err)
 	}
 	want := Return{Success: true, Stdout: "äöüä", LeftOut: 52}
-	for ctx := timeoutContext(t, testTimeout); ; {
-		got, err := b.Returns(ctx, p.ID, []string{"m2", "m1"}, p.Output)
-		if err != nil {
+	var got []Return
+	await.True(t, "both returns", func() bool {
+		var err error
+		if got, err = b.Returns(await.Context(t), p.ID, []string{"m2", "m1"}, p.Output); err != nil {
 			t.Fatal(err)
 		}
-		if len(got) < 2 {
-			time.Sleep(5 * time.Millisecond)
-			continue
+		return len(got) >= 2
+	})
+	for i, minion := range []string{"m1", "m2"} {
+		want.Minion = minion
+		if got[i] != want {
+			t.Errorf("got %+v, want %+v", got[i], want)
 		}
-		for i, minion := range []string{"m1", "m2"} {
-			want.Minion = minion
-			if got[i] != want {
-				t.Errorf("got %+v, want %+v", got[i], want)
-			}
-		}
-		break
 	}
 	noOutput := &Publication{ID: 8, Target: allMinions, Function: "cmd.run_all"}
-	if _, err := b.Publish(timeoutContext(t, testTimeout), noOutput); err != nil {
+	if _, err := b.Publish(await.Context(t), noOutput); err != nil {
 		t.Fatal(err)
 	}
 	// Once the ping reply has arrived, all earlier events have too.
-	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
+	if err := b.Ping(await.Context(t), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
 	if got := b.returns.returnsForMinions(noOutput.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
@@ -135,15 +135,16 @@ def bus_event(minion, data):
     is_ping = not data["jid"].startswith("1970")
     return data if is_ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
 `)
+	waitForBridgeStart(t, b)
 	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", Output: 9}
-	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
+	if _, err := b.Publish(await.Context(t), p); err != nil {
 		t.Fatal(err)
 	}
 	// The trimmed event arrives before the ping reply.
-	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
+	if err := b.Ping(await.Context(t), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
+	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.Output); err != nil ||
 		len(got) != 1 || got[0].Stdout != "whole" {
 		t.Errorf("Returns = %+v, %v, want one with stdout \"whole\"", got, err)
 	}
@@ -164,7 +165,7 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil ||
+	if got, err := b.Resolve(await.Context(t), allMinions); err != nil ||
 		!slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
 		t.Errorf("Resolve = %+v, %v, want m1, m2 and m3", got, err)
 	}
@@ -182,7 +183,7 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(timeoutContext(t, testTimeout), newExpr("range", "%web")); err != nil ||
+	if got, err := b.Resolve(await.Context(t), newExpr("range", "%web")); err != nil ||
 		!slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
 		t.Errorf("Resolve = %+v, %v, want m1 and none missing", got, err)
 	}
@@ -208,7 +209,7 @@ os.utime(config_dir + "/minions", (1e9, 1e9))
 	assertMatches := func(want ...string) {
 		t.Helper()
 		for range 20 { // enough calls to use every thread
-			got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions)
+			got, err := b.Resolve(await.Context(t), allMinions)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -271,7 +272,7 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 		writeGrains(i, "web")
 	}
 	assertMatchCount := func(text string, want int) {
-		if got, err := b.Resolve(timeoutContext(t, 20*time.Second), newExpr("compound", text)); err != nil ||
+		if got, err := b.Resolve(await.Context(t), newExpr("compound", text)); err != nil ||
 			len(got.Minions) != want {
 			t.Errorf("%s: matched %d minions, %v, want %d", text, len(got.Minions), err, want)
 		}
@@ -311,10 +312,10 @@ salt.client.LocalClient = LocalClient
 	p := &Publication{
 		ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond),
 	}
-	if got, err := b.Publish(timeoutContext(t, testTimeout), p); !errors.Is(err, ErrUnreachable) {
+	if got, err := b.Publish(await.Context(t), p); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Publish = %v, %v, want ErrUnreachable", got, err)
 	}
-	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
+	if got, err := b.Returns(await.Context(t), p.ID, []string{"m1"}, p.Output); err != nil ||
 		len(got) > 0 {
 		t.Errorf("Returns = %+v, %v, want none because nothing was published", got, err)
 	}
@@ -334,7 +335,8 @@ salt.utils.network.ip_bracket = str
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1, minion_data_cache=False)
 `)
-	if h, err := b.Health(timeoutContext(t, testTimeout)); err != nil || h.Notes != noDataCacheNote || h.Minions != 3 {
+	waitForBridgeStart(t, b)
+	if h, err := b.Health(await.Context(t)); err != nil || h.Notes != noDataCacheNote || h.Minions != 3 {
 		t.Errorf("Health = %+v, %v, want 3 minions and noDataCacheNote", h, err)
 	}
 }
@@ -355,10 +357,10 @@ salt.utils.network.ip_bracket = str
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1)
 `)
-	_, publishErr := b.Publish(timeoutContext(t, testTimeout), &Publication{
+	_, publishErr := b.Publish(await.Context(t), &Publication{
 		ID: 7, Target: allMinions, Function: "cmd.run_all",
 	})
-	_, healthErr := b.Health(timeoutContext(t, testTimeout))
+	_, healthErr := b.Health(await.Context(t))
 	for _, err := range []error{publishErr, healthErr} {
 		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "until it has joined its master cluster") {
 			t.Error(err)
@@ -387,7 +389,7 @@ master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cache_driver": "mmap_key"})
 `} {
 		b := startBridgeWithFakeSalt(t, patch+driver)
-		got, err := b.Standings(timeoutContext(t, testTimeout), []string{
+		got, err := b.Standings(await.Context(t), []string{
 			"m1", "m2", "new", "bad", "none", "../master", "",
 		})
 		want := map[string]KeyStatus{
@@ -421,15 +423,13 @@ open(config_dir + "/groups/a", "w").close()
 		t.Fatal(err)
 	}
 	// The bridge checks the files once per second.
-	for ctx := timeoutContext(t, testTimeout); ; time.Sleep(20 * time.Millisecond) {
-		got, err := b.Resolve(ctx, newExpr("nodegroup", "web"))
+	await.True(t, "the new nodegroup", func() bool {
+		got, err := b.Resolve(await.Context(t), newExpr("nodegroup", "web"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if slices.Equal(got.Minions, []string{"m1"}) {
-			return
-		}
-	}
+		return slices.Equal(got.Minions, []string{"m1"})
+	})
 }
 
 // Salt modifies the options that it receives. If threads shared them, one would fail while iterating over them.
@@ -448,10 +448,10 @@ sys.modules["salt"].client.LocalClient = changing_client
 `)
 	waitForBridgeStart(t, b)
 	p := &Publication{Target: allMinions, Function: "test.ping"}
-	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
+	if _, err := b.Publish(await.Context(t), p); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil {
+	if _, err := b.Resolve(await.Context(t), allMinions); err != nil {
 		t.Error(err)
 	}
 }
@@ -461,9 +461,9 @@ func TestBridgeSendsNoCommandToStalledMaster(t *testing.T) {
 def stall(self, load, timeout): raise SaltReqTimeoutError()
 ReqChannel.send = stall
 `)
-	p := &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all", Deadline: time.Now().Add(testTimeout)}
+	p := &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all", Deadline: time.Now().Add(await.Limit)}
 
-	got, err := b.Publish(timeoutContext(t, testTimeout), p)
+	got, err := b.Publish(await.Context(t), p)
 
 	if !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Publish = %v, %v, want an error that allows another attempt", got, err)

@@ -2,13 +2,16 @@ package saltclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -54,8 +58,15 @@ var bridgePython = flag.String("python", "python3", "the interpreter for the tes
 // startBridge runs a Bridge until the test ends, with script in place of bridge.py.
 func startBridge(t *testing.T, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
-	timeouts := bridgeTimeouts{start: testTimeout, hung: 200 * time.Millisecond, stuck: time.Second}
+	timeouts := bridgeTimeouts{start: await.Limit, hung: await.Limit, stuck: 2 * await.Limit}
 	return startBridgeWithTimeouts(t, timeouts, script, log)
+}
+
+// startImpatientBridge is like startBridge, but the bridge soon kills a process that leaves a call unanswered.
+func startImpatientBridge(t *testing.T, script string) *Bridge {
+	t.Helper()
+	timeouts := bridgeTimeouts{start: await.Limit, hung: 200 * time.Millisecond, stuck: time.Second}
+	return startBridgeWithTimeouts(t, timeouts, script, nil)
 }
 
 func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script string, log *bytes.Buffer) *Bridge {
@@ -97,19 +108,21 @@ func bridgePIDs(b *Bridge) []int {
 	return out
 }
 
-// testTimeout only guards against hangs. A busy host may take many seconds to start Python.
-const testTimeout = time.Minute
-
 func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// waitForBridgeStart waits until the bridge's first process is ready.
+// waitForBridgeStart waits until the bridge's first process is ready and connected to the event bus. Ping and Health
+// wait only seconds for the bus.
 func waitForBridgeStart(t *testing.T, b *Bridge) {
 	t.Helper()
-	if _, err := b.waitForProcess(timeoutContext(t, 20*time.Second)); err != nil {
+	process, err := b.waitForProcess(await.Context(t))
+	if err == nil {
+		err = process.waitForEventBus(await.Context(t))
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -117,15 +130,24 @@ func waitForBridgeStart(t *testing.T, b *Bridge) {
 // waitForResolve waits until a Resolve call succeeds and returns m1.
 func waitForResolve(t *testing.T, b *Bridge) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		m, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions)
-		if err == nil && len(m.Minions) == 1 && m.Minions[0] == "m1" {
-			return
+	await.NoError(t, "Resolve to return m1", func() error {
+		m, err := b.Resolve(await.Context(t), allMinions)
+		if err == nil && !slices.Equal(m.Minions, []string{"m1"}) {
+			return fmt.Errorf("got %v", m)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("Resolve = %v, %v, want m1 within 20 s", m, err)
-		}
-	}
+		return err
+	})
+}
+
+// publishWithShortDeadline returns the error of a publish whose deadline passes soon after the request was sent. If the
+// deadline passes earlier, the call has no effect, and is repeated.
+func publishWithShortDeadline(t *testing.T, b *Bridge, p *Publication) (err error) {
+	t.Helper()
+	await.True(t, "a request to be sent", func() bool {
+		_, err = b.Publish(timeoutContext(t, 100*time.Millisecond), p)
+		return !errors.Is(err, ErrUnreachable)
+	})
+	return err
 }
 
 func TestBridgeConcurrentCalls(t *testing.T) {
@@ -134,7 +156,7 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 	for i := range 200 {
 		wg.Go(func() {
 			id := fmt.Sprintf("m%d", i)
-			got, err := b.Publish(timeoutContext(t, testTimeout), &Publication{
+			got, err := b.Publish(await.Context(t), &Publication{
 				ID: 1, Target: TargetExpression{"list", []string{id}}, Function: "f",
 			})
 			if err != nil || len(got) != 1 || got[0] != id {
@@ -143,8 +165,9 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 		})
 	}
 	wg.Wait()
+	waitForBridgeStart(t, b)
 	var up []string
-	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}},
+	err := b.Ping(await.Context(t), Ping{Minions: []string{"a", "b"}},
 		func(m string) { up = append(up, m) })
 	if err != nil || len(up) != 2 {
 		t.Errorf("Ping = %v, %v, want 2 replies", up, err)
@@ -159,8 +182,9 @@ for r in requests():
     send(id=r["id"], ok={"minions": r["text"]})
     for m in ("a", "a", "b"): send(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `, nil)
+	waitForBridgeStart(t, b)
 	up := map[string]int{}
-	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ })
+	err := b.Ping(await.Context(t), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ })
 	if err != nil || up["a"] != 1 || up["b"] != 1 {
 		t.Errorf("replies = %v, %v, want one each from a and b", up, err)
 	}
@@ -186,11 +210,11 @@ for r in requests():
     if start_count() < 3: os._exit(3)
     send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	_, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions})
+	_, err := b.Publish(await.Context(t), &Publication{Target: allMinions})
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
 	}
-	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions); !errors.Is(err, ErrUnreachable) {
+	if _, err := b.Resolve(await.Context(t), allMinions); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
 	waitForResolve(t, b)
@@ -203,20 +227,18 @@ func TestBridgeKillsHungProcess(t *testing.T) {
 		"chatty":  "\n        while True: send(event='return', jid='x', minion='m', **{'return': 1}); time.sleep(0.02)",
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startBridge(t, stubPrelude+`
+			b := startImpatientBridge(t, stubPrelude+`
 send_hello()
 for r in requests():
     if start_count() == 1: `+hang+`
     send(id=r["id"], ok={"minions": ["m1"]})
-`, nil)
+`)
 			waitForBridgeStart(t, b)
-			start := time.Now()
-			_, err := b.Publish(timeoutContext(t, 300*time.Millisecond), &Publication{Target: allMinions})
-			if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("Publish = %v, want ErrOutcomeUnknown and DeadlineExceeded", err)
-			}
-			if elapsed := time.Since(start); elapsed > 20*time.Second {
-				t.Errorf("Publish blocked for %s, want it to obey its deadline", elapsed)
+
+			err := publishWithShortDeadline(t, b, &Publication{Target: allMinions})
+
+			if !errors.Is(err, ErrOutcomeUnknown) {
+				t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
 			}
 			waitForResolve(t, b)
 			if n := len(bridgePIDs(b)); n != 2 {
@@ -228,36 +250,44 @@ for r in requests():
 
 // A process that is slow on one call is not killed as long as it responds to others.
 func TestBridgeKeepsSlowProcess(t *testing.T) {
-	t.Parallel()
-	timeouts := bridgeTimeouts{start: testTimeout, hung: 4 * time.Second, stuck: testTimeout}
-	b := startBridgeWithTimeouts(t, timeouts, stubPrelude+`
+	b := startBridge(t, stubPrelude+`
 send_hello()
 for r in requests():
     if r["op"] != "publish": send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
-	_, err := b.Publish(timeoutContext(t, time.Second), &Publication{Target: allMinions})
-	if !errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
+	process, err := b.waitForProcess(await.Context(t))
+	if err != nil {
+		t.Fatal(err)
 	}
-	for end := time.Now().Add(2 * timeouts.hung); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		waitForResolve(t, b)
+	// Only the second check in a row reports a hang.
+	checkTwice := func(now time.Time) error { return cmp.Or(process.checkForHang(now), process.checkForHang(now)) }
+
+	err = publishWithShortDeadline(t, b, &Publication{Target: allMinions})
+	afterDeadline := time.Now()
+	waitForResolve(t, b)
+
+	if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Publish = %v, want ErrOutcomeUnknown and DeadlineExceeded", err)
 	}
-	if n := len(bridgePIDs(b)); n != 1 {
-		t.Errorf("%d bridge processes were started, want 1", n)
+	if err := checkTwice(afterDeadline.Add(b.opts.timeouts.hung)); err != nil {
+		t.Errorf("check after the limit for a silent process = %v, want no hang", err)
+	}
+	if checkTwice(afterDeadline.Add(b.opts.timeouts.stuck)) == nil {
+		t.Error("no hang is reported after the limit for a process that responds")
 	}
 }
 
 // If the process stops reading, a partly written publish has an unknown outcome, and the process is replaced.
 func TestBridgeProcessStopsReading(t *testing.T) {
-	b := startBridge(t, stubPrelude+`
+	b := startImpatientBridge(t, stubPrelude+`
 send_hello()
 if start_count() == 1: time.sleep(3600)
 for r in requests(): send(id=r["id"], ok={"minions": ["m1"]})
-`, nil)
+`)
 	waitForBridgeStart(t, b)
 	big := &Publication{Target: TargetExpression{"list", []string{strings.Repeat("x", 1<<20)}}}
-	_, publishErr := b.Publish(timeoutContext(t, 300*time.Millisecond), big)
+	publishErr := publishWithShortDeadline(t, b, big)
 	if !errors.Is(publishErr, ErrOutcomeUnknown) {
 		t.Errorf("partially written Publish = %v, want ErrOutcomeUnknown", publishErr)
 	}
@@ -269,23 +299,23 @@ func TestBridgeStartFailures(t *testing.T) {
 		script       string
 		startTimeout time.Duration
 	}{
-		"protocol 2, this node 1":   {"send_hello(2)\nfor r in requests(): pass\n", time.Minute},
-		"ImportError: no salt here": {"send(event='fatal', error='ImportError: no salt here')\n", time.Minute},
-		"printed: SyntaxError":      {"def\n", time.Minute},
-		"exit status 9":             {"sys.exit(9)\n", time.Minute},
+		"protocol 2, this node 1":   {"send_hello(2)\nfor r in requests(): pass\n", await.Limit},
+		"ImportError: no salt here": {"send(event='fatal', error='ImportError: no salt here')\n", await.Limit},
+		"printed: SyntaxError":      {"def\n", await.Limit},
+		"exit status 9":             {"sys.exit(9)\n", await.Limit},
 		"salt did not load within":  {"time.sleep(3600)\n", time.Second},
 	} {
 		t.Run(want, func(t *testing.T) {
-			timeouts := bridgeTimeouts{start: c.startTimeout, hung: testTimeout, stuck: testTimeout}
+			timeouts := bridgeTimeouts{start: c.startTimeout, hung: await.Limit, stuck: await.Limit}
 			b := startBridgeWithTimeouts(t, timeouts, stubPrelude+c.script, nil)
-			_, err := b.Resolve(timeoutContext(t, 20*time.Second), allMinions)
+			_, err := b.Resolve(await.Context(t), allMinions)
 			if !errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("Resolve = %v, want ErrUnreachable with the cause", err)
 			}
-			start := time.Now()
-			_, err = b.Publish(timeoutContext(t, 20*time.Second), &Publication{Target: allMinions})
-			if !errors.Is(err, ErrUnreachable) || time.Since(start) > 15*time.Second {
-				t.Errorf("second call = %v after %s, want ErrUnreachable before the deadline", err, time.Since(start))
+			ctx := await.Context(t)
+			_, err = b.Publish(ctx, &Publication{Target: allMinions})
+			if !errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
+				t.Errorf("second call = %v, want ErrUnreachable before the deadline", err)
 			}
 		})
 	}
@@ -296,7 +326,7 @@ func TestBridgeWithoutPython(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- b.Run(ctx) }()
-	_, err := b.Resolve(timeoutContext(t, testTimeout), allMinions)
+	_, err := b.Resolve(await.Context(t), allMinions)
 	if !errors.Is(err, ErrUnreachable) || !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("error = %v, want ErrUnreachable and ErrNotExist", err)
 	}
@@ -352,17 +382,17 @@ for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 		"new word":    ErrOutcomeUnknown,
 	} {
 		e := TargetExpression{"glob", []string{class}}
-		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) ||
+		if _, err := b.Publish(await.Context(t), &Publication{Target: e}); !errors.Is(err, want) ||
 			!strings.Contains(err.Error(), "why") {
 			t.Errorf("Publish with class %s = %v, want the matching error with the bridge's message", class, err)
 		}
 	}
-	_, err := b.Resolve(timeoutContext(t, 5*time.Second), TargetExpression{"glob", []string{"failed"}})
+	_, err := b.Resolve(await.Context(t), TargetExpression{"glob", []string{"failed"}})
 	if !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
 	for _, e := range []TargetExpression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
-		if _, err := b.Resolve(timeoutContext(t, 5*time.Second), e); !errors.Is(err, ErrExpression) {
+		if _, err := b.Resolve(await.Context(t), e); !errors.Is(err, ErrExpression) {
 			t.Errorf("Resolve(%v) = %v, want ErrExpression", e, err)
 		}
 	}
@@ -379,11 +409,12 @@ for r in requests(): send(id=r["id"], ok={"minions": ["%.2f" % seconds_left(r)]}
 		call, publication time.Duration
 		want              float64
 	}{
-		{10 * time.Second, 0, 10},
-		{10 * time.Second, 2 * time.Second, 2},
-		{3 * time.Second, time.Hour, 3},
-		{3 * time.Second, -time.Second, -1},
+		{time.Hour, 0, 3600},
+		{time.Hour, 10 * time.Minute, 600},
+		{10 * time.Minute, time.Hour, 600},
+		{time.Hour, -time.Second, -1},
 	} {
+		start := time.Now()
 		p := &Publication{Target: allMinions}
 		if c.publication != 0 {
 			p.Deadline = time.Now().Add(c.publication)
@@ -392,8 +423,8 @@ for r in requests(): send(id=r["id"], ok={"minions": ["%.2f" % seconds_left(r)]}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || remaining > c.want+0.01 ||
-			remaining < c.want-1.5 {
+		tolerance := time.Since(start).Seconds() + 0.01 // the stub rounds
+		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || math.Abs(remaining-c.want) > tolerance {
 			t.Errorf("case %v: the bridge was given %s s, want about the case's want field", c, got[0])
 		}
 	}

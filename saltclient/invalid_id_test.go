@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // Salt 3008 matches nothing for a list that contains an invalid minion ID, and so do both fakes.
@@ -18,7 +20,7 @@ func TestListWithInvalidIDMatchesTheOtherIDs(t *testing.T) {
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
 			master := tc.newMaster(t)
-			ctx := timeoutContext(t, testTimeout)
+			ctx := await.Context(t)
 			list := listExpr("web/1", tc.minion)
 
 			matched, resolveErr := master.Resolve(ctx, list)

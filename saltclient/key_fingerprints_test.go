@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // fingerprintMaster is a stub master that implements keyFingerprinter. Tests may change its keys and connected minions
@@ -228,7 +230,7 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 	}
 	mustFingerprints := func(knownState string) KeyFingerprints {
 		t.Helper()
-		got, err := b.KeyMarks(timeoutContext(t, testTimeout), knownState)
+		got, err := b.KeyMarks(await.Context(t), knownState)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -66,26 +66,28 @@ func TestPingFailsIfRemoteNodeHangs(t *testing.T) {
 
 // Repeated polls for ping replies must not use up all of the endpoint's runner slots.
 func TestAPIPingLeavesRunnersFree(t *testing.T) {
-	s := newFakeSaltAPI(t)
-	a := s.newClient(APIOptions{})
-	polling := make(chan string, maxConcurrentRunners)
-	for i := range maxConcurrentRunners {
-		s.queueResponses("jobs.list_job", func(w http.ResponseWriter, r *http.Request) {
-			polling <- fmt.Sprint(i)
-			hangForever(w, r)
-		})
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	for range 2 * maxConcurrentRunners {
-		wg.Go(func() { _ = a.Ping(ctx, Ping{Minions: []string{"a"}}, func(string) {}) })
-	}
-	for range maxConcurrentPingPolls {
-		<-polling
-	}
-	if got, err := a.Resolve(timeoutContext(t, 5*time.Second), listExpr("a")); err != nil || len(got.Minions) != 1 {
-		t.Errorf("Resolve during pings = %v, %v, want one minion", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeSaltAPI(t)
+		a := s.newClient(APIOptions{})
+		polling := make(chan string, maxConcurrentRunners)
+		for i := range maxConcurrentRunners {
+			s.queueResponses("jobs.list_job", func(w http.ResponseWriter, r *http.Request) {
+				polling <- fmt.Sprint(i)
+				hangForever(w, r)
+			})
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		for range 2 * maxConcurrentRunners {
+			wg.Go(func() { _ = a.Ping(ctx, Ping{Minions: []string{"a"}}, func(string) {}) })
+		}
+		for range maxConcurrentPingPolls {
+			<-polling
+		}
+		if got, err := a.Resolve(timeoutContext(t, 5*time.Second), listExpr("a")); err != nil || len(got.Minions) != 1 {
+			t.Errorf("Resolve during pings = %v, %v, want one minion", got, err)
+		}
+	})
 }
