@@ -92,22 +92,25 @@ func TestCheckGateways(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			code, got, stderr := runCheckCommand(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
-			if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" ||
-				got.Protocol != wire.Version || got.Key != nil || got.State != nil {
-				t.Fatalf("code %d, report %+v, stderr %s, want the case's code and only gateway results",
-					code, got, stderr)
-			}
-			for i, want := range tt.want {
-				r := got.Gateways[i]
-				wantDetail := want != wire.DialOK
-				if r.Result != want || (r.Detail != "") != wantDetail || strings.Contains(r.Detail, "https://") {
-					t.Errorf("gateway = %+v, want result %s with the appropriate detail", r, want)
+			// Simulated time stands still during a wait for a real socket, so checkDialTimeout can't expire.
+			synctest.Test(t, func(t *testing.T) {
+				code, got, stderr := runCheckCommand(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
+				if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" ||
+					got.Protocol != wire.Version || got.Key != nil || got.State != nil {
+					t.Fatalf("code %d, report %+v, stderr %s, want the case's code and only gateway results",
+						code, got, stderr)
 				}
-			}
-			if skew := time.Since(time.UnixMilli(got.Millis)).Abs(); skew > time.Minute {
-				t.Errorf("the reported time is off by %s, want at most 1m", skew)
-			}
+				for i, want := range tt.want {
+					r := got.Gateways[i]
+					wantDetail := want != wire.DialOK
+					if r.Result != want || (r.Detail != "") != wantDetail || strings.Contains(r.Detail, "https://") {
+						t.Errorf("gateway = %+v, want result %s with the appropriate detail", r, want)
+					}
+				}
+				if now := time.Now().UnixMilli(); got.Millis != now {
+					t.Errorf("the reported time is %d, want %d", got.Millis, now)
+				}
+			})
 		})
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
@@ -133,22 +134,22 @@ func (m *testMachine) firstTarget() fakeTarget {
 
 func (m *testMachine) waitForFinalUpdate(t testing.TB) fakeTarget {
 	t.Helper()
-	pollUntil(t, "the final update", func() bool { return m.firstTarget().final != nil })
+	await.True(t, "the final update", func() bool { return m.firstTarget().final != nil })
 	return m.firstTarget()
 }
 
 func (m *testMachine) waitForExit(t testing.TB) {
 	t.Helper()
-	pollUntil(t, "the wrapper's end", func() bool { return len(m.pids()) == 0 })
+	await.True(t, "the wrapper's end", func() bool { return len(m.pids()) == 0 })
 }
 
-func pollUntil(t testing.TB, description string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !condition(); {
-		if time.Now().After(deadline) {
-			t.Fatal("waited in vain for " + description)
+// blockingCommand returns a shell command that runs until release is called or the test ends.
+func blockingCommand(t *testing.T) (command string, release func()) {
+	dir := t.TempDir()
+	return "while [ -d '" + dir + "' ]; do sleep 0.05; done", func() {
+		if err := os.Remove(dir); err != nil {
+			t.Error(err)
 		}
-		<-time.After(2 * time.Millisecond)
 	}
 }
 
@@ -248,15 +249,15 @@ func TestBinaryDeliversOutputAcrossDisconnects(t *testing.T) {
 // nothing until it has ended.
 func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	spec := defaultSpec()
-	spec.Command = "sleep 300"
+	spec.Command = "sleep 600"
 	machine := newTestMachine(t, "", spec)
 	machine.gateway.node.state.targets[0].entry.AllowOverlap = false
 	machine.launch(t)
-	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	await.True(t, "start", func() bool { return machine.firstTarget().started > 0 })
 	wrappers := machine.pids()
 	machine.killAll()
 	// waitForExit would return too early, because a dying process loses its command line before it counts as dead.
-	pollUntil(t, "the wrapper's end", func() bool {
+	await.True(t, "the wrapper's end", func() bool {
 		return !slices.ContainsFunc(wrappers, func(pid int) bool { return procfs.IsAlive(pid, 0) })
 	})
 	orphans, err := runfiles.NewFileJournal(machine.stateDir, procfs.BootID()).Orphans()
@@ -274,13 +275,14 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	machine.gateway.node.state.mu.Unlock()
 	machine.launch(t)
 	machine.waitForExit(t)
+	await.True(t, "the next run's update", func() bool { return len(machine.firstTarget().updates) > 0 })
 	target := machine.firstTarget()
 	if len(target.updates) != 1 || target.updates[0] != wire.TypeLocked || old.final != nil {
 		t.Errorf("next run's updates = %v, first run's final = %+v, want only locked, and nil",
 			target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
-	pollUntil(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
+	await.True(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
 	machine.gateway.node.state.mu.Lock()
 	next.state = saltpeter.Launched
 	next.updates = nil
@@ -294,15 +296,17 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 
 // The signals that are sent at a machine's shutdown must not cause a result to be lost.
 func TestBinarySurvivesSIGTERM(t *testing.T) {
+	block, release := blockingCommand(t)
 	spec := defaultSpec()
-	spec.Command = "sleep 0.7; echo done"
+	spec.Command = block + "; echo done"
 	machine := newTestMachine(t, "", spec)
 	machine.launch(t)
-	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	await.True(t, "start", func() bool { return machine.firstTarget().started > 0 })
 	for _, pid := range machine.pids() {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
 		_ = syscall.Kill(pid, syscall.SIGHUP)
 	}
+	release()
 	if target := machine.waitForFinalUpdate(t); target.final.Code != 0 || string(target.out) != "done\n" {
 		t.Errorf("final = %+v, output = %q, want code 0 and \"done\"", target.final, target.out)
 	}
@@ -338,13 +342,13 @@ func TestCrashPoints(t *testing.T) {
 			log := filepath.Join(t.TempDir(), "crash.log")
 			machine.env = append(machine.env, "SP_CRASHPOINT="+point+":kill", "SP_CRASHLOG="+log)
 			machine.launch(t)
-			pollUntil(t, "the crash", func() bool {
+			await.True(t, "the crash", func() bool {
 				b, _ := os.ReadFile(log)
 				return bytes.HasPrefix(b, []byte(point+" 1 kill "))
 			})
 			machine.waitForExit(t)
 			if want == 1 {
-				pollUntil(t, "the command", func() bool { return countRuns(markerFile) == 1 })
+				await.True(t, "the command", func() bool { return countRuns(markerFile) == 1 })
 			}
 			if got := countRuns(markerFile); (want >= 0 && got != want) || got > 1 {
 				t.Errorf("the command ran %d times, want %d", got, want)
@@ -358,7 +362,7 @@ func TestCrashPoints(t *testing.T) {
 		log := filepath.Join(t.TempDir(), "crash.log")
 		machine.env = append(machine.env, "SP_CRASHPOINT=result.before:1:stop", "SP_CRASHLOG="+log)
 		machine.launch(t)
-		pollUntil(t, "the stop", func() bool {
+		await.True(t, "the stop", func() bool {
 			pids := machine.pids()
 			if len(pids) != 1 {
 				return false
@@ -383,10 +387,10 @@ func TestBinaryBudgets(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := defaultSpec()
-	spec.Command = "sleep 5"
+	spec.Command, _ = blockingCommand(t)
 	machine := newTestMachine(t, "", spec)
 	launchTime := machine.launch(t)
-	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	await.True(t, "start", func() bool { return machine.firstTarget().started > 0 })
 	<-time.After(300 * time.Millisecond) // let memory use settle
 	rss := readMemoryStat(t, machine.pids()[0], "VmRSS")
 	t.Logf(

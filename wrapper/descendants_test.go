@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
@@ -24,7 +25,7 @@ func newTestDaemon(t *testing.T) *testDaemon {
 	t.Helper()
 	testenv.RequireProgram(t, "setsid")
 	d := &testDaemon{dir: t.TempDir()}
-	script := "trap '' TERM; exec >/dev/null 2>&1; echo $$ >'" + d.dir + "/pid'; exec sleep 100"
+	script := "trap '' TERM; exec >/dev/null 2>&1; echo $$ >'" + d.dir + "/pid'; exec sleep 600"
 	if err := os.WriteFile(filepath.Join(d.dir, "script"), []byte(script), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +44,7 @@ func (d *testDaemon) insertInto(command string) string {
 
 func (d *testDaemon) awaitStart(t *testing.T) {
 	t.Helper()
-	waitForCondition(t, "the daemon to start", func() bool {
+	await.True(t, "the daemon to start", func() bool {
 		text, _ := os.ReadFile(filepath.Join(d.dir, "pid"))
 		d.pid, _ = strconv.Atoi(strings.TrimSpace(string(text)))
 		stat, err := procfs.ReadStat(d.pid)
@@ -60,8 +61,8 @@ func TestKillEndsOnlyOwnWork(t *testing.T) {
 		needsRoot     bool
 	}{
 		{"new session", "setsid DAEMON & wait", false},
-		{"orphan in the command's session", "(DAEMON &); sleep 100", false},
-		{"orphan in a child's session", "setsid sh -c '(DAEMON &); sleep 100' & wait", false},
+		{"orphan in the command's session", "(DAEMON &); sleep 600", false},
+		{"orphan in a child's session", "setsid sh -c '(DAEMON &); sleep 600' & wait", false},
 		{"su", "su -s /bin/sh -c 'DAEMON | cat'", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -99,14 +100,14 @@ func TestLateKillSparesDaemon(t *testing.T) {
 	}
 	defer proc.Reap()
 	defer proc.Close()
-	if err := proc.Exec(procfs.TimeSinceBoot() + time.Minute); err != nil {
+	if err := proc.Exec(procfs.TimeSinceBoot() + await.Limit); err != nil {
 		t.Fatal(err)
 	}
 
 	daemon.awaitStart(t)
 	proc.Wait()
 
-	waitForCondition(t, "the daemon not to count as part of the command", func() bool { return !proc.AnyAlive() })
+	await.True(t, "the daemon not to count as part of the command", func() bool { return !proc.AnyAlive() })
 }
 
 func TestKillSparesDaemons(t *testing.T) {
@@ -117,9 +118,9 @@ func TestKillSparesDaemons(t *testing.T) {
 		name, command, wantSurvivors string
 		needsRoot                    bool
 	}{
-		{name: "started earlier", command: "START; : >ready; sleep 100"},
+		{name: "started earlier", command: "START; : >ready; sleep 600"},
 		{name: "started by the cleanup", command: "trap 'START; exit' TERM; : >ready; while :; do sleep 0.1; done"},
-		{name: "started under su", command: "su -s /bin/sh -c 'START; : >ready; sleep 100'", needsRoot: true},
+		{name: "started under su", command: "su -s /bin/sh -c 'START; : >ready; sleep 600'", needsRoot: true},
 		{name: "holds the output", command: "exec 3>&1; START; : >ready", wantSurvivors: keepsOutput},
 		{
 			name: "another keeps writing", wantSurvivors: keepsOutput,
@@ -136,7 +137,7 @@ func TestKillSparesDaemons(t *testing.T) {
 			spec := newSpec(daemon.insertInto(strings.ReplaceAll(tt.command, "START", start)))
 			spec.Cwd = daemon.dir
 			h := startTestExecution(t, spec, newTestExecutor())
-			waitForCondition(t, "the command to be ready", func() bool {
+			await.True(t, "the command to be ready", func() bool {
 				_, err := os.Stat(filepath.Join(daemon.dir, "ready"))
 				return err == nil
 			})

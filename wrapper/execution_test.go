@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
@@ -37,10 +38,6 @@ type executionHarness struct {
 
 	hadSoftTimeout atomic.Bool
 }
-
-// slowHostTimeout is how long a loaded host may take for work that normally takes a second. Exact timing is tested with
-// fake processes.
-const slowHostTimeout = 25 * time.Second
 
 func newSpec(command string) *saltpeter.CommandSpec {
 	return &saltpeter.CommandSpec{
@@ -70,7 +67,7 @@ func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Exec
 	h.execution = &commandRunner{
 		localRun: &localRun{},
 		spec:     spec,
-		deadline: procfs.TimeSinceBoot() + saltpeter.MaxExecWithin,
+		deadline: procfs.TimeSinceBoot() + await.Limit,
 		journal:  runfiles.NewFileJournal(stateDir, procfs.BootID()),
 		executor: executor,
 		events:   events,
@@ -118,13 +115,7 @@ func (r *executionResult) recordEvent(ev sessionEvent, h *executionHarness) {
 
 func (h *executionHarness) wait(t *testing.T) *executionResult {
 	t.Helper()
-	select {
-	case result := <-h.result:
-		return result
-	case <-time.After(30 * time.Second):
-		t.Fatal("the execution did not end within 30s")
-		return nil
-	}
+	return await.Receive(t, "the end of the execution", h.result)
 }
 
 func runTestExecution(t *testing.T, spec *saltpeter.CommandSpec) *executionResult {
@@ -220,7 +211,7 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 	for _, tt := range []struct {
 		clockSkew time.Duration
 		late      bool
-	}{{19 * time.Second, false}, {21 * time.Second, true}} {
+	}{{time.Second, false}, {await.Limit + time.Second, true}} { // the harness allows await.Limit
 		marker := filepath.Join(t.TempDir(), "ran")
 		executor := newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))
 		result := startTestExecution(t, newSpec("touch "+marker), executor).wait(t)
@@ -281,7 +272,7 @@ func (p readyProcess) Exec(deadline time.Duration) error {
 
 func TestExecutionTimeoutAndKill(t *testing.T) {
 	t.Parallel()
-	const work = "sh -c 'echo on; : >ready; exec sleep 100'"
+	const work = "sh -c 'echo on; : >ready; exec sleep 600'"
 	tests := []struct {
 		name, command string
 		grace         time.Duration
@@ -296,10 +287,10 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 			wire.CauseTimeout, 3, "on\nbye\n"},
 		{"timeout while children hold the output", work + " & exit 0", time.Hour, wire.CauseTimeout, 0, "on\n"},
 		{"kill", work, time.Hour, wire.CauseKill, 143, "on\n"},
-		{"kill of what timeout(1) runs", "timeout 100 " + work + "; echo done", time.Hour, wire.CauseKill, 143, "on\n"},
-		{"kill of what timeout(1) runs in a pipe", "timeout 100 " + work + " >&2 | cat", time.Hour,
+		{"kill of what timeout(1) runs", "timeout 600 " + work + "; echo done", time.Hour, wire.CauseKill, 143, "on\n"},
+		{"kill of what timeout(1) runs in a pipe", "timeout 600 " + work + " >&2 | cat", time.Hour,
 			wire.CauseKill, 143, "on\n"},
-		{"kill of a tree", "(trap '' TERM; sleep 100 & " + work + " & wait; wait) & wait", time.Second,
+		{"kill of a tree", "(trap '' TERM; sleep 600 & " + work + " & wait; wait) & wait", time.Second,
 			wire.CauseKill, 143, "on\n"},
 	}
 	for _, tt := range tests {
@@ -320,12 +311,8 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 				t.Errorf("got cause %s, code %d, output %q, want the case's values",
 					result.ended.cause, result.ended.code, result.out.String())
 			}
-			if sessionHasProcesses(result.started.pid) {
-				t.Error("processes remain in the command's session")
-			}
-			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
-				t.Errorf("the execution took %v, want at most slowHostTimeout", d)
-			}
+			// The wrapper waits only for seconds after a SIGKILL. A process that got none outlasts this wait.
+			await.True(t, "an empty session", func() bool { return !sessionHasProcesses(result.started.pid) })
 		})
 	}
 }
@@ -367,13 +354,20 @@ func sessionHasProcesses(session int) bool {
 func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 	t.Parallel()
 	for command, heldOpen := range map[string]bool{
-		"sleep 60 & echo on": true, "setsid sh -c 'while echo; do sleep 0.7; done' & exit 3": true,
-		"sleep 60": false, "sleep 60 & wait": false,
+		"sleep 600 & echo on": true, "setsid sh -c 'while echo; do sleep 0.7; done' & exit 3": true,
+		"sleep 600": false, "sleep 600 & wait": false,
 	} {
-		spec := newSpec(": >ready; " + command)
-		spec.Timeout = 300 * time.Millisecond
-		result := startTestExecution(t, spec, readyExecutor{dir: t.TempDir(), awaitsExit: heldOpen}).wait(t)
-		text := describeTermination(*result.ended, spec.Timeout)
+		const timeout = 300 * time.Millisecond
+		var result *executionResult
+		// A wrapper that stalls for the whole timeout may see it before the command's exit, so try again then.
+		await.True(t, "a timeout after the exit of "+command, func() bool {
+			spec := newSpec(": >ready; " + command)
+			spec.Timeout = timeout
+			result = startTestExecution(t, spec, readyExecutor{dir: t.TempDir(), awaitsExit: heldOpen}).wait(t)
+			return !heldOpen || result.ended.outputHeldOpen
+		})
+
+		text := describeTermination(*result.ended, timeout)
 		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen ||
 			strings.Contains(text, "wait_for_children: false") != heldOpen ||
 			!strings.HasPrefix(text, "Job exceeded timeout of 0.3 seconds") {
@@ -391,11 +385,11 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 }
 
 func TestExecutionWithoutWaitForChildren(t *testing.T) {
-	spec := newSpec("sleep 60 & head -c 60000 /dev/zero")
+	spec := newSpec("sleep 600 & head -c 60000 /dev/zero")
 	spec.WaitForChildren = false
 	result := runTestExecution(t, spec)
-	if result.ended.code != 0 || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
-		t.Errorf("code %d after %d ms, want 0 within slowHostTimeout", result.ended.code, result.ended.elapsedMS)
+	if result.ended.code != 0 {
+		t.Errorf("code %d, want 0", result.ended.code)
 	}
 	if result.totalBytes != 60000 {
 		t.Errorf("received %d bytes, want all 60000 buffered in the pipe", result.totalBytes)
@@ -412,7 +406,7 @@ func TestSoftTimeoutDoesNotKill(t *testing.T) {
 	spec.SoftTimeout = time.Millisecond
 	h := startTestExecution(t, spec, newTestExecutor())
 
-	waitForCondition(t, "the soft timeout", h.hadSoftTimeout.Load)
+	await.True(t, "the soft timeout", h.hadSoftTimeout.Load)
 	if err := os.WriteFile(spec.Cwd+"/done", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -455,17 +449,6 @@ func TestExecutionReadsLargeOutput(t *testing.T) {
 		t.Errorf("got %d bytes and code %d, want 100000000 and 0", result.totalBytes, result.ended.code)
 	}
 	t.Logf("100 MB in %d ms", result.ended.elapsedMS)
-}
-
-// waitForCondition polls until condition returns true, and fails the test after 20 seconds.
-func waitForCondition(t *testing.T, description string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !condition(); {
-		if time.Now().After(deadline) {
-			t.Fatal("waited in vain for " + description)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
 }
 
 func TestExecutionReportsExceededLimit(t *testing.T) {

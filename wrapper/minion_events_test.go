@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestAwaitReloadEvent(t *testing.T) {
@@ -49,11 +51,7 @@ func TestMinionRestartCountsAsReload(t *testing.T) {
 
 	conn.Close()
 
-	select {
-	case <-reloaded:
-	case <-time.After(time.Minute):
-		t.Error("the restart was not reported")
-	}
+	await.Receive(t, "the report of the restart", reloaded)
 }
 
 func TestStandbyExitsAfterMinionReload(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -895,7 +896,7 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	}
 	f := newSessionFixture(t, 1, printThenExit("x", 0, 0), spec)
 	f.start(t)
-	f.waitForExit(t, 10*time.Second)
+	f.waitForExit(t, await.Limit)
 	target := f.firstTarget()
 	if !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) ||
 		target.final.Code != 0 {
@@ -910,7 +911,7 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	if first, err := io.ReadAll(pipe); err != nil || !strings.Contains(string(first), "Starting job") {
 		t.Errorf("first record = %q, %v, want the start record", first, err)
 	}
-	pollUntil(t, "the log to be written again",
+	await.True(t, "the log to be written again",
 		func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
 }
 

@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
@@ -21,7 +23,14 @@ func runLockContender(args []string) int {
 	marker := args[1]
 	guard := args[2]
 	locker := fileLocker{dir: dir, guardPath: guard}
-	release, err := locker.Acquire(context.Background(), newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
+	ctx, cancel := context.WithTimeout(context.Background(), await.Limit)
+	defer cancel()
+	request := newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m")
+	release, err := locker.Acquire(ctx, request)
+	// On a busy host, the other contenders may need longer than lockTimeout.
+	for errors.As(err, new(*LockHeldError)) && ctx.Err() == nil {
+		release, err = locker.Acquire(ctx, request)
+	}
 	if err != nil {
 		return 1
 	}
@@ -78,7 +87,7 @@ func newLockRequest(path, run, machine string) LockRequest {
 	return LockRequest{Path: path, Job: "j", Run: run, Machine: machine}
 }
 
-// tryAcquire calls Acquire with a context that expires long before lockTimeout.
+// tryAcquire calls Acquire with a context that has expired, so that it makes one attempt and does not wait.
 func tryAcquire(t *testing.T, req LockRequest) (func(), error) {
 	t.Helper()
 	return tryAcquireWith(t, fileLocker{}, req)
@@ -86,7 +95,7 @@ func tryAcquire(t *testing.T, req LockRequest) (func(), error) {
 
 func tryAcquireWith(t *testing.T, locker Locker, req LockRequest) (func(), error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	return locker.Acquire(ctx, req)
 }
@@ -141,29 +150,27 @@ func TestAcquireWithoutOwnerFile(t *testing.T) {
 }
 
 func TestAcquireTimesOut(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits 5 s")
-	}
-	path := filepath.Join(t.TempDir(), "lock")
-	release, err := tryAcquire(t, newLockRequest(path, "a_1", "m1"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer release()
-	start := time.Now()
-	_, err = fileLocker{}.Acquire(t.Context(), newLockRequest(path, "a_2", "m1"))
-	held, ok := errors.AsType[*LockHeldError](err)
-	if !ok || held.PID != os.Getpid() {
-		t.Fatalf("err = %v, want a lock-held error with our PID", err)
-	}
-	want := fmt.Sprintf("LOCKFILE ERROR: Job j already running (PID %d), overlap not allowed", os.Getpid())
-	if held.Error() != want {
-		t.Errorf("text %q, want %q", held.Error(), want)
-	}
-	if d := time.Since(start); d < lockTimeout || d > lockTimeout+2*time.Second {
-		t.Errorf("gave up after %v, want lockTimeout", d)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "lock")
+		release, err := tryAcquire(t, newLockRequest(path, "a_1", "m1"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer release()
+		start := time.Now()
+		_, err = fileLocker{}.Acquire(t.Context(), newLockRequest(path, "a_2", "m1"))
+		held, ok := errors.AsType[*LockHeldError](err)
+		if !ok || held.PID != os.Getpid() {
+			t.Fatalf("err = %v, want a lock-held error with our PID", err)
+		}
+		want := fmt.Sprintf("LOCKFILE ERROR: Job j already running (PID %d), overlap not allowed", os.Getpid())
+		if held.Error() != want {
+			t.Errorf("text %q, want %q", held.Error(), want)
+		}
+		if d := time.Since(start); d < lockTimeout || d > lockTimeout+lockRetryInterval {
+			t.Errorf("gave up after %v, want lockTimeout", d)
+		}
+	})
 }
 
 func TestAcquireExistingLockFile(t *testing.T) {

@@ -9,12 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 func TestPrepareReportsDirectoryOutage(t *testing.T) {
 	testenv.RequireRoot(t)
-	const hangs = "exec sleep 100"
+	const hangs = "exec sleep 600"
 	for _, tt := range []struct{ name, user, program, script, want string }{
 		{"groups hang", "nobody", "id", hangs, "only its groups from /etc/group"},
 		{"users hang", "reports", "getent", hangs, "the directory service did not answer"},
@@ -28,7 +29,7 @@ func TestPrepareReportsDirectoryOutage(t *testing.T) {
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			spec := newSpec("true")
 			spec.User = tt.user
-			timeout := time.Minute
+			timeout := await.Limit
 			if tt.script == hangs {
 				timeout = 50 * time.Millisecond
 			}

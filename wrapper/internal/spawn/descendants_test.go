@@ -5,8 +5,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
@@ -14,7 +14,7 @@ import (
 func TestDescribeSurvivorsNamesRemainingWork(t *testing.T) {
 	for mode, executor := range executorsByMode() {
 		t.Run(mode, func(t *testing.T) {
-			spec := newSpec(`setsid sh -c 'trap "" TERM; echo $$; exec sleep 100' & wait`)
+			spec := newSpec(`setsid sh -c 'trap "" TERM; echo $$; exec sleep 600' & wait`)
 			if testenv.HasRoot() {
 				spec.User = "nobody"
 			}
@@ -25,7 +25,7 @@ func TestDescribeSurvivorsNamesRemainingWork(t *testing.T) {
 			defer p.Reap()
 			defer p.Close()
 			defer p.SignalAll(syscall.SIGKILL)
-			if err := p.Exec(procfs.TimeSinceBoot() + time.Minute); err != nil {
+			if err := p.Exec(procfs.TimeSinceBoot() + await.Limit); err != nil {
 				t.Fatal(err)
 			}
 			var child int

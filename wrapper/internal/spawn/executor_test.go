@@ -11,9 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"golang.org/x/sys/unix"
@@ -38,7 +38,7 @@ func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.Com
 	}
 	defer p.Reap()
 	defer p.Close()
-	if err := p.Exec(procfs.TimeSinceBoot() + time.Minute); err != nil {
+	if err := p.Exec(procfs.TimeSinceBoot() + await.Limit); err != nil {
 		return "", err
 	}
 	out, err := io.ReadAll(p)

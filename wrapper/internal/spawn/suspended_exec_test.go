@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
@@ -91,13 +92,13 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 		action func(Process) error
 		runs   bool
 	}{
-		{"let go", func(p Process) error { return p.Exec(procfs.TimeSinceBoot() + time.Minute) }, true},
+		{"let go", func(p Process) error { return p.Exec(procfs.TimeSinceBoot() + await.Limit) }, true},
 		{"too late", func(p Process) error { return p.Exec(procfs.TimeSinceBoot() - 1) }, false},
 		{"given up", func(p Process) error { p.Close(); return ErrTooLate }, false},
 		{"killed meanwhile", func(p Process) error {
 			p.SignalAll(syscall.SIGKILL)
 			p.Wait()
-			return p.Exec(procfs.TimeSinceBoot() + time.Minute)
+			return p.Exec(procfs.TimeSinceBoot() + await.Limit)
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
