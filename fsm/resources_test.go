@@ -244,9 +244,22 @@ func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
 	}
 }
 
-// FindsPlace takes about as long with 1,000 waiting runs as with 100.
+// countingQueues counts the entries of the resource queues that are read.
+type countingQueues struct {
+	orderedSet[resourceQueueEntry]
+	reads int
+}
+
+func (q *countingQueues) Ascend(from resourceQueueEntry, yield func(resourceQueueEntry) bool) {
+	q.orderedSet.Ascend(from, func(entry resourceQueueEntry) bool {
+		q.reads++
+		return yield(entry)
+	})
+}
+
+// FindsPlace reads as many queue entries with 100 waiting runs as with 10.
 func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
-	cost := func(runs int) time.Duration {
+	cost := func(runs int) int {
 		h := newHarness(t)
 		h.skipChecks = true
 		settings := saltpeter.DefaultSettings()
@@ -269,20 +282,15 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 			}
 		}
 
-		// Short rounds, so that some of them are not interrupted on a busy host.
-		v, best := h.store.View(), time.Hour
-		for range 1000 {
-			start := time.Now()
-			for range 20 {
-				v.FindsPlace(last)
-			}
-			best = min(best, time.Since(start))
-		}
-		return best
+		v := h.store.View()
+		queues := &countingQueues{orderedSet: v.s.usage.queues}
+		v.s.usage.queues = queues
+		v.FindsPlace(last)
+		v.s.usage.queues = queues.orderedSet
+		return queues.reads
 	}
 
-	if few, many := cost(100), cost(1000); many > 5*few {
-		t.Errorf("FindsPlace takes %s with 1,000 queued runs, want at most 5 times the %s with 100",
-			many/20, few/20)
+	if few, many := cost(10), cost(100); few == 0 || many != few {
+		t.Errorf("FindsPlace reads %d queue entries with 100 runs and %d with 10, want the same, above 0", many, few)
 	}
 }
