@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // childDirEnv is the environment variable that makes the test binary write logs to the given directory instead of
@@ -101,20 +102,24 @@ func startAndKillChild(t *testing.T, dir string, steps int, delay time.Duration)
 
 // A real process is killed and restarted repeatedly, until it has written all logs.
 func TestLogFilesSurviveSIGKILL(t *testing.T) {
-	referenceDir, killedDir := t.TempDir(), t.TempDir()
-	n, l := setUpKillTest(referenceDir)
+	n, l := setUpKillTest(t.TempDir())
 	drain(t, l)
 	rng := rand.New(rand.NewPCG(1, 2))
+	var killedDir string
 	kills := 0
-	for !startAndKillChild(t, killedDir, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
-		kills++
-		if kills > 200 || t.Failed() {
-			t.Fatalf("did not finish successfully after %d kills", kills)
+
+	// If this process stalls, the first child may finish before its kill. The test then starts over.
+	await.True(t, "a kill", func() bool {
+		killedDir = t.TempDir()
+		for !startAndKillChild(t, killedDir, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
+			kills++
+			if kills > 200 || t.Failed() {
+				t.Fatalf("did not finish successfully after %d kills", kills)
+			}
 		}
-	}
-	if kills == 0 {
-		t.Error("the process was never killed")
-	}
+		return kills > 0
+	})
+
 	assertSameFiles(t, mustReadFiles(t, filepath.Join(killedDir, "logs")), mustReadFiles(t, n.dir))
 	t.Logf("killed %d times", kills)
 }

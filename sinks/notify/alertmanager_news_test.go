@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -16,6 +17,10 @@ import (
 )
 
 func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
+	synctest.Test(t, testAlertmanagerGetsNewLabelsOnlyForNews)
+}
+
+func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 	type report = saltpeter.ProblemReport
 	known := saltpeter.JobProblem{Known: true}
 	steps := []struct {
@@ -34,7 +39,7 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 	}
 	var received []alertmanagerAlert
 	firing := map[string]alertmanagerAlert{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			_ = json.NewEncoder(w).Encode(slices.Collect(maps.Values(firing)))
 			return
@@ -44,11 +49,11 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 			t.Error(err)
 		}
 	}))
-	defer server.Close()
+	client := server.Client()
 
 	for _, hasLabel := range []bool{false, true} {
 		sender := &Alertmanager{
-			Addresses: []string{server.URL}, Client: server.Client(), KnownLabel: hasLabel,
+			Addresses: []string{server.URL}, Client: client, KnownLabel: hasLabel,
 			Authorize: func(*http.Request) error { return nil },
 		}
 		for _, step := range steps {

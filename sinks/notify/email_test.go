@@ -19,6 +19,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -412,13 +413,27 @@ func TestEmailStopsWhenContextIsDone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	start := time.Now()
+	ctx, cancel := context.WithCancel(t.Context())
 	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	e := &Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}
-	if err := e.Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
-		t.Errorf("Send = %v after %s, want an error within 10s", err, time.Since(start))
+	sent := make(chan error, 1)
+	go func() { sent <- e.Send(ctx, m) }()
+	conn, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_, _ = io.WriteString(conn, "220 ready\r\n")
+	if _, err := conn.Read(make([]byte, 100)); err != nil { // the client's first command, which gets no reply
+		t.Fatal(err)
+	}
+
+	cancel()
+
+	// The connection's own deadline also ends the wait, but with a timeout. The SMTP library passes on only the text.
+	err = await.Receive(t, "the end of Send", sent)
+	if !strings.Contains(fmt.Sprint(err), net.ErrClosed.Error()) {
+		t.Errorf("Send = %v, want an error about the closed connection", err)
 	}
 }
 

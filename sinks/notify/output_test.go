@@ -106,6 +106,10 @@ func countMachinesInText(text string) (shown, omitted int) {
 }
 
 func TestOutputMessageGroupsEqualOutputs(t *testing.T) {
+	synctest.Test(t, testOutputMessageGroupsEqualOutputs)
+}
+
+func testOutputMessageGroupsEqualOutputs(t *testing.T) {
 	r, c := newFakeRun("bob\n", "USER\tGB\n\n  alice\t12\n", "failed\n", "", "USER\tGB\n\n  alice\t12\n")
 	r.targets[2].State = saltpeter.Failed
 	c.Description = func(string) string { return "Ask the owners." }
@@ -124,6 +128,10 @@ func TestOutputMessageGroupsEqualOutputs(t *testing.T) {
 }
 
 func TestOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
+	synctest.Test(t, testOutputOfFailedMachinesComesFirstAndIsMarked)
+}
+
+func testOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 	r, c := newFakeRun("same\n", "same\n", "same\n", "partial\n", "slow\n")
 	r.targets[2].State, r.targets[2].Code = saltpeter.Failed, 4
 	r.targets[3].State, r.targets[3].Presumed = saltpeter.Lost, true
@@ -140,6 +148,10 @@ func TestOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 }
 
 func TestOutputOfFailedMachineIsNotCrowdedOut(t *testing.T) {
+	synctest.Test(t, testOutputOfFailedMachineIsNotCrowdedOut)
+}
+
+func testOutputOfFailedMachineIsNotCrowdedOut(t *testing.T) {
 	r, c := newFakeRun(append(distinctOutputs(1000, 1000), "degraded\n")...)
 	r.targets[1000].State, r.targets[1000].Code = saltpeter.Failed, 1
 	event := outputEvent(1, 1000)
@@ -160,19 +172,25 @@ func TestShortenedOutputKeepsBothEnds(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			m := composeOutput("first\n" + test.middle + "3 errors\n")
+			synctest.Test(t, func(t *testing.T) {
+				m := composeOutput("first\n" + test.middle + "3 errors\n")
 
-			for _, text := range []string{m.Text, m.Changes[0].Output} {
-				hasEnds := strings.Contains(text, "m0:\n  first\n") && strings.Contains(text, "\n  3 errors")
-				if !hasEnds || strings.Count(text, cutMarker) != 1 || !utf8.ValidString(text) {
-					t.Errorf("text = %.3000s, want both ends and one marker", text)
+				for _, text := range []string{m.Text, m.Changes[0].Output} {
+					hasEnds := strings.Contains(text, "m0:\n  first\n") && strings.Contains(text, "\n  3 errors")
+					if !hasEnds || strings.Count(text, cutMarker) != 1 || !utf8.ValidString(text) {
+						t.Errorf("text = %.3000s, want both ends and one marker", text)
+					}
 				}
-			}
+			})
 		})
 	}
 }
 
 func TestOutputsThatLookEqualAppearOnce(t *testing.T) {
+	synctest.Test(t, testOutputsThatLookEqualAppearOnce)
+}
+
+func testOutputsThatLookEqualAppearOnce(t *testing.T) {
 	if got := composeOutput("a\n", "a\x1b[0m\n", "a").Changes[0].Output; got != "m0, m1, m2:\n  a" {
 		t.Errorf("output = %q, want one group", got)
 	}
@@ -191,6 +209,10 @@ func TestOutputChangeLeavesAlertsOfItsJobUnaffected(t *testing.T) {
 }
 
 func TestOutputMessageAccountsForEveryMachineWithinLimits(t *testing.T) {
+	synctest.Test(t, testOutputMessageAccountsForEveryMachineWithinLimits)
+}
+
+func testOutputMessageAccountsForEveryMachineWithinLimits(t *testing.T) {
 	for _, test := range []struct{ machines, size int }{{4000, 0}, {4000, 10 << 10}, {3, 1 << 20}, {1, 3 << 20}} {
 		r, c := newFakeRun(distinctOutputs(test.machines, test.size)...)
 		m := c.compose([]sinks.Record{outputEvent(1, test.machines)})
@@ -216,6 +238,10 @@ func TestOutputMessageAccountsForEveryMachineWithinLimits(t *testing.T) {
 }
 
 func TestLongOutputLeavesRoomForShortOnes(t *testing.T) {
+	synctest.Test(t, testLongOutputLeavesRoomForShortOnes)
+}
+
+func testLongOutputLeavesRoomForShortOnes(t *testing.T) {
 	m := composeOutput(strings.Repeat("long\n", 50_000), "short\n")
 	if !strings.Contains(m.Text, "\n  long\n\nm1:\n  short\n") {
 		t.Errorf("text = %s, want the short output after the long one", m.Text)
@@ -223,6 +249,10 @@ func TestLongOutputLeavesRoomForShortOnes(t *testing.T) {
 }
 
 func TestEqualOutputOfManyMachinesIsShownOnce(t *testing.T) {
+	synctest.Test(t, testEqualOutputOfManyMachinesIsShownOnce)
+}
+
+func testEqualOutputOfManyMachinesIsShownOnce(t *testing.T) {
 	m := composeOutput(slices.Repeat([]string{"changed pkg.installed vim\n"}, 10_000)...)
 	if !regexp.MustCompile(`\nm0, m1, .* and \d+ more:\n  changed pkg.installed vim\n\nhttps`).MatchString(m.Text) {
 		t.Errorf("text = %s, want some names, a count, and the output", m.Text)
@@ -245,6 +275,10 @@ func TestOutputReadingStopsAtDeadline(t *testing.T) {
 
 // The run's event is delivered after the late results have arrived.
 func TestLateResultsAreSentOnlyByTheirOwnEvents(t *testing.T) {
+	synctest.Test(t, testLateResultsAreSentOnlyByTheirOwnEvents)
+}
+
+func testLateResultsAreSentOnlyByTheirOwnEvents(t *testing.T) {
 	r, c := newFakeRun("first\n", "late\n", "later\n", "last\n")
 	r.targets[1].Replaced = true
 	r.targets[2].Replaced = true
@@ -256,6 +290,10 @@ func TestLateResultsAreSentOnlyByTheirOwnEvents(t *testing.T) {
 }
 
 func TestManyLateResultsShareTheLimits(t *testing.T) {
+	synctest.Test(t, testManyLateResultsShareTheLimits)
+}
+
+func testManyLateResultsShareTheLimits(t *testing.T) {
 	r, c := newFakeRun(distinctOutputs(4000, 2000)...)
 	var events []sinks.Record
 	for i := range r.targets {
@@ -273,6 +311,10 @@ func TestManyLateResultsShareTheLimits(t *testing.T) {
 }
 
 func TestOutputMessageExplainsMissingOutput(t *testing.T) {
+	synctest.Test(t, testOutputMessageExplainsMissingOutput)
+}
+
+func testOutputMessageExplainsMissingOutput(t *testing.T) {
 	const deleted = "The output of 1 machine was deleted before it could be sent."
 	for name, test := range map[string]struct {
 		prepare func(r *fakeRun)
@@ -339,7 +381,9 @@ func TestOutputChannelSendsBoundedNumberOfMessages(t *testing.T) {
 	}
 }
 
-func TestBlankOutputSendsNothing(t *testing.T) {
+func TestBlankOutputSendsNothing(t *testing.T) { synctest.Test(t, testBlankOutputSendsNothing) }
+
+func testBlankOutputSendsNothing(t *testing.T) {
 	_, c := newFakeRun("\n", " \r\n\t\x1b[0m\n")
 	sender := &scriptedSender{}
 	mustDeliver(t, &Channel{Sender: sender, Composer: c, OutputOnly: true}, []sinks.Record{outputEvent(1, 2)})
@@ -348,7 +392,9 @@ func TestBlankOutputSendsNothing(t *testing.T) {
 	}
 }
 
-func TestHighstateSendsOnlyChanges(t *testing.T) {
+func TestHighstateSendsOnlyChanges(t *testing.T) { synctest.Test(t, testHighstateSendsOnlyChanges) }
+
+func testHighstateSendsOnlyChanges(t *testing.T) {
 	highstateOutput := func(changes string) string {
 		answer := `{"local": {"pkg_|-vim_|-vim_|-installed": {"result": true, "changes": ` + changes + `}}}`
 		parsed := saltstate.ReadCallResult(strings.NewReader(answer), strings.Clone)
@@ -365,6 +411,10 @@ func TestHighstateSendsOnlyChanges(t *testing.T) {
 }
 
 func TestRejectedOutputIsReplacedByItsLink(t *testing.T) {
+	synctest.Test(t, testRejectedOutputIsReplacedByItsLink)
+}
+
+func testRejectedOutputIsReplacedByItsLink(t *testing.T) {
 	_, c := newFakeRun("EICAR\n")
 	sender := &selectiveSender{check: func(m *Message) error {
 		if body, _ := encodeJSON(m); strings.Contains(string(body), "EICAR") {
@@ -394,7 +444,9 @@ func TestSanitizeText(t *testing.T) {
 	}
 }
 
-func TestOutputStaysInBodyOfEmail(t *testing.T) {
+func TestOutputStaysInBodyOfEmail(t *testing.T) { synctest.Test(t, testOutputStaysInBodyOfEmail) }
+
+func testOutputStaysInBodyOfEmail(t *testing.T) {
 	var binary strings.Builder
 	for i := range 1024 {
 		binary.WriteByte(byte(i))
