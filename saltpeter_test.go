@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestLaunchIDFormatsAsSaltJID(t *testing.T) {
@@ -206,9 +208,13 @@ func TestMatchPatternIsFastWithManyStars(t *testing.T) {
 	for range 40 {
 		pattern, name = pattern+"*a", name+"aaaaa"
 	}
-	start := time.Now()
-	if MatchPattern(pattern+"*b", name) || time.Since(start) > 5*time.Second {
-		t.Errorf("MatchPattern took %s, want no match within 5s", time.Since(start))
+	matched := make(chan bool, 1)
+
+	go func() { matched <- MatchPattern(pattern+"*b", name) }()
+
+	// Trying every way to divide the name among the stars would take over 10^40 steps.
+	if await.Receive(t, "the end of MatchPattern", matched) {
+		t.Error("MatchPattern = true, want no match")
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/pythonapi"
 )
@@ -156,10 +157,10 @@ func (u *fakeOldUI) send(message string) {
 	}
 }
 
-// waitFor waits until condition, which is called with u.mu held, returns true. It fails the test after 20 seconds.
+// waitFor waits until condition, which is called with u.mu held, returns true.
 func (u *fakeOldUI) waitFor(description string, condition func() bool) {
 	u.t.Helper()
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(await.Limit)
 	for {
 		u.mu.Lock()
 		ok, state := condition(), u.String()

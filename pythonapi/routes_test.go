@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func mustRequest(t *testing.T, method, url, body string) (code int, text string) {
@@ -126,7 +126,7 @@ func TestTimelineRedirectsBrowsersToPage(t *testing.T) {
 	}
 	req.Header.Set("Accept", "text/html,application/xhtml+xml")
 	c := http.Client{
-		Timeout:       10 * time.Second,
+		Timeout:       await.Limit,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	resp, err := c.Do(req)

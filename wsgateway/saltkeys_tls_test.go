@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
@@ -148,14 +148,14 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	master.acceptKey("web-1", publicPEM(t, minionKeys()[1].Public()))
 	launch(minionKeys()[0], "thief")
 	keyWasRead := func() bool { master.mu.Lock(); defer master.mu.Unlock(); return master.reads > 0 }
-	waitForCondition(t, "the proof to be looked at", keyWasRead)
-	waitForCondition(t, "the refused wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
+	await.True(t, "the proof to be looked at", keyWasRead)
+	await.True(t, "the refused wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 	if leader.callCount("hello") != 0 {
 		t.Fatal("a hello signed with an unaccepted key reached the leader")
 	}
 	master.acceptKey("web-1", publicPEM(t, minionKeys()[0].Public())) // the master now accepts the minion's key
 	launch(minionKeys()[0], "minion")
-	waitForCondition(t, "the result", func() bool {
+	await.True(t, "the result", func() bool {
 		leader.mu.Lock()
 		defer leader.mu.Unlock()
 		return leader.targets[testRef].done
@@ -163,7 +163,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	if got := leader.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
 		t.Errorf("result = %+v, want code 0", got)
 	}
-	waitForCondition(t, "the wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
+	await.True(t, "the wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 }
 
 // unprivilegedHome returns a temporary home directory for a wrapper and the user to run it as, or nil for the current
@@ -183,14 +183,4 @@ func unprivilegedHome(t *testing.T) (string, *syscall.Credential) {
 		testenv.SkipOrFail(t, "a user other than root")
 	}
 	return dir, &syscall.Credential{Uid: nobody, Gid: nobody}
-}
-
-func waitForCondition(t *testing.T, description string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !condition(); {
-		if time.Now().After(deadline) {
-			t.Fatal("waited in vain for " + description)
-		}
-		<-time.After(2 * time.Millisecond)
-	}
 }

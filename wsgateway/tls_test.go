@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -53,6 +54,11 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 		Tokens:   keyringTokens{ring},
 		Identity: NewFileKeyVerifier(gw.keysDir),
 		Contact:  noLeaderContact,
+		// These tests run in real time, and none of them is about a timeout.
+		Limits: Limits{
+			Handshake: await.Limit, Hello: await.Limit, Idle: await.Limit, Write: await.Limit, Close: await.Limit,
+			Ask: await.Limit, Report: await.Limit,
+		},
 	}
 	if configure != nil {
 		configure(&cfg)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/test/await"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
@@ -61,7 +62,7 @@ func TestProgramNotifiesSystemdAndObeysSIGTERM(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_ = systemd.SetReadDeadline(time.Now().Add(30 * time.Second))
+	_ = systemd.SetReadDeadline(time.Now().Add(await.Limit))
 	message := make([]byte, 4096)
 	for err == nil && !strings.HasPrefix(string(message), "READY=1") {
 		_, _, err = systemd.ReadFrom(message)

@@ -16,13 +16,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/documents"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -72,7 +72,7 @@ func (w *world) deliver() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithValue(w.t.Context(), mailboxKey{}, box), time.Minute)
+	ctx, cancel := context.WithTimeout(context.WithValue(w.t.Context(), mailboxKey{}, box), await.Limit)
 	defer cancel()
 	box.world = w
 	box.finish = cancel

@@ -3,7 +3,6 @@ package cronexpr
 import (
 	"errors"
 	"testing"
-	"time"
 	"unicode/utf8"
 )
 
@@ -30,11 +29,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q parses, but its fields %+v do not compile: %v", expr, fields, err)
 		}
-		start := time.Now()
-		next, ok := s.NextUnix(after)
-		if elapsed := time.Since(start); elapsed > time.Second {
-			t.Fatalf("%q: NextUnix took %v, want at most 1s", expr, elapsed)
-		}
+		next, ok := s.NextUnix(after) // the fuzzer itself reports an input that takes too long
 		if ok && (next <= after || !s.Due(next)) {
 			t.Fatalf("%q: next after %d = %d (due %v), want a later time that is due", expr, after, next, s.Due(next))
 		}

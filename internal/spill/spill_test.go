@@ -8,8 +8,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 	"weak"
+
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func mustOpen(t *testing.T) *File {
@@ -123,18 +124,19 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 // waitForFreeSlots runs the garbage collector until at least want slots are free.
 func waitForFreeSlots(t *testing.T, spill *File, want int) {
 	t.Helper()
-	for deadline, free := time.Now().Add(time.Minute), 0; free < want; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d slots were freed, want %d", free, want)
-		}
+	await.NoError(t, "free slots", func() error {
 		runtime.GC()
 		spill.mu.Lock()
-		free = 0
+		defer spill.mu.Unlock()
+		free := 0
 		for _, offsets := range spill.free {
 			free += len(offsets)
 		}
-		spill.mu.Unlock()
-	}
+		if free < want {
+			return fmt.Errorf("%d slots were freed, want %d", free, want)
+		}
+		return nil
+	})
 }
 
 // A node that restarts within its process drops its state, to which the file's callbacks refer.
