@@ -193,7 +193,8 @@ func initCluster(t *testing.T, c *rig.Cluster) {
 	t.Helper()
 	ctx := t.Context()
 	for _, n := range c.Nodes {
-		n.Args = append(n.Args, c.JoinArgs()...)
+		// A page without a leader closes its dialogs, so a slow host must not cause an election.
+		n.Args = append(c.JoinArgs(), "--raft-multiplier", "10")
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
