@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,7 +27,7 @@ const (
 	diskSize       = 256 << 20        // bytes per node
 	outputLimit    = 64 << 10         // the output_limit setting, in bytes
 	numHostileRuns = 4                // concurrent runs on the hostile machine
-	minMessages    = 10_000           // fewer would be no flood
+	minMessages    = 300_000          // enough to exceed the limits on stored output
 )
 
 // floodDuration returns how long the hostile machine sends, at least: SP_HOSTILE seconds, or 5 seconds by default.
@@ -152,9 +151,11 @@ func runFloodTest(t *testing.T, dir string) {
 	}
 	time.Sleep(floodDuration())
 	await.True(t, "enough messages", func() bool {
-		return !slices.ContainsFunc(wrappers, func(w *hostileWrapper) bool {
-			return w.messagesSent.Load() < minMessages/numHostileRuns
-		})
+		var sent int64
+		for _, wrapper := range wrappers {
+			sent += wrapper.messagesSent.Load()
+		}
+		return sent >= minMessages
 	})
 	cancel()
 	group.Wait()
