@@ -74,7 +74,8 @@ def _create_venv(venv: Path, version: str) -> None:
          f"salt=={version}")
     sdist = next(venv.glob("sdist/salt-*.tar.gz"))
     (venv / "lock.txt").write_text("\n".join(_locked_requirements(venv, sdist, version)) + "\n")
-    _run(venv, *pip, "install", "--prefer-binary", "-r", "lock.txt")
+    # Most modules of the dependencies are never imported. Optimizing timelib's C takes longer than all other steps.
+    _run(venv, "env", "CFLAGS=-O0", *pip, "install", "--no-compile", "--prefer-binary", "-r", "lock.txt")
     # Salt's setup.py drops environment markers, so without --no-deps it would require Windows-only packages.
     _run(venv, *pip, "install", "--no-deps", "--no-build-isolation", sdist)
     _run(venv, venv / "bin/salt", "--version")
