@@ -118,6 +118,21 @@ func TestLiveUpdateWaitsWhileHovering(t *testing.T) {
 	page.waitForText("main", "Job fine")
 }
 
+func TestDialogStaysOpenWhenNoticeGoes(t *testing.T) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
+	page.open(nodeURL(cluster.Nodes[0], "/ui/jobs/fine"))
+	page.click("[popovertarget=pause]")
+	page.waitForFocus("#pause:popover-open *")
+
+	eval[bool](page, `!document.getElementById('main').insertAdjacentHTML('beforebegin', '<div id="gone"></div>\n')`)
+	page.waitFor("the next refresh", "!document.getElementById('gone')")
+
+	if !page.isTrue("document.activeElement.closest('#pause:popover-open')") {
+		t.Error("the refresh has closed the dialog, or taken its focus")
+	}
+}
+
 // postJobAction pauses or resumes a job through the API. The action is "pause" or "resume".
 func postJobAction(t *testing.T, n *rig.Node, job, action string) {
 	t.Helper()

@@ -32,6 +32,9 @@ export function morph(old, next) {
   }
   copyAttributes(old, next);
   const byID = new Map([...old.children].filter((e) => e.id).map((e) => [e.id, e]));
+  const nextIDs = new Set([...next.children].map((e) => e.id));
+  /** @param {ChildNode} node */
+  const isKept = (node) => node instanceof Element && (!node.id || nextIDs.has(node.id));
   /** @type {ChildNode | null} */
   let cursor = old.firstChild;
   for (const child of [...next.childNodes]) {
@@ -41,6 +44,13 @@ export function morph(old, next) {
     if (!match) {
       old.insertBefore(child, cursor);
       continue;
+    }
+    // Moving an element closes its dialogs, so first remove what has gone from above it, such as a notice.
+    while (cursor && cursor !== match && !isKept(cursor)) {
+      /** @type {ChildNode} */
+      const gone = cursor;
+      cursor = cursor.nextSibling;
+      gone.remove();
     }
     if (match === cursor) cursor = cursor.nextSibling; else old.insertBefore(match, cursor);
     morph(match, child);
