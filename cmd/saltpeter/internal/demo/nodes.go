@@ -54,8 +54,9 @@ func (d *demo) startNode(n int) error {
 		"--node-port", strconv.Itoa(d.NodePort),
 		"--gossip-port", strconv.Itoa(d.GossipPort),
 	)
-	// Jobs inherit the node's environment.
-	cmd.Env = append(os.Environ(), dirVariable+"="+d.dir, "PATH="+d.path(programDir)+":"+os.Getenv("PATH"))
+	// Jobs inherit the node's environment. A wrapper that is killed leaves its temporary files behind.
+	cmd.Env = append(os.Environ(), dirVariable+"="+d.dir, "TMPDIR="+d.dir,
+		"PATH="+d.path(programDir)+":"+os.Getenv("PATH"))
 	cmd.Stderr = log
 
 	// Give the node its own Unix session, so that it survives Ctrl-C. The demo still needs it to kill the active runs.
