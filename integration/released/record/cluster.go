@@ -84,7 +84,8 @@ func (c *cluster) stop(number int, signal syscall.Signal) {
 func (c *cluster) takeSnapshotsOnTwoNodes() {
 	growLogTo := func(length int) {
 		for index := 0; index < length; {
-			resp := must(c.client.Get("http://node/api/v1/maintenance"))
+			resp, err := c.client.Get("http://node/api/v1/maintenance")
+			check(err)
 			must(io.Copy(io.Discard, resp.Body))
 			resp.Body.Close()
 			index = must(strconv.Atoi(resp.Header.Get("X-Saltpeter-Index")))
