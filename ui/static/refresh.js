@@ -33,10 +33,13 @@ export function morph(old, next) {
   copyAttributes(old, next);
   const byID = new Map([...old.children].filter((e) => e.id).map((e) => [e.id, e]));
   const nextIDs = new Set([...next.children].map((e) => e.id));
-  /** @param {ChildNode} node */
-  const isKept = (node) => node instanceof Element && (!node.id || nextIDs.has(node.id));
   /** @type {ChildNode | null} */
   let cursor = old.firstChild;
+  const removeCursor = () => {
+    const stale = cursor;
+    cursor = cursor?.nextSibling ?? null;
+    stale?.remove();
+  };
   for (const child of [...next.childNodes]) {
     const id = child instanceof Element && child.id;
     const match = id ? byID.get(id)
@@ -45,21 +48,14 @@ export function morph(old, next) {
       old.insertBefore(child, cursor);
       continue;
     }
-    // Moving an element closes its dialogs, so first remove what has gone from above it, such as a notice.
-    while (cursor && cursor !== match && !isKept(cursor)) {
-      /** @type {ChildNode} */
-      const gone = cursor;
-      cursor = cursor.nextSibling;
-      gone.remove();
+    // Moving the match would close its dialogs.
+    while (cursor && cursor !== match && !(cursor instanceof Element && (!cursor.id || nextIDs.has(cursor.id)))) {
+      removeCursor();
     }
     if (match === cursor) cursor = cursor.nextSibling; else old.insertBefore(match, cursor);
     morph(match, child);
   }
-  while (cursor) {
-    const stale = cursor;
-    cursor = cursor.nextSibling;
-    stale.remove();
-  }
+  while (cursor) removeCursor();
 }
 
 /** Identifies an element in the next page. @param {Element} e */
