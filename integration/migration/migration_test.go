@@ -3,6 +3,7 @@
 package migration
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,11 +15,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter/integration/rig"
-	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // testHost is a host on which this implementation replaces the Python Saltpeter.
@@ -164,7 +165,8 @@ func (h *testHost) fileExists(name string) func() error {
 // sendViaOldUI connects to the WebSocket of the old web UI and sends request. Like the UI, it first waits for the
 // configuration and then for the status of the jobs.
 func (h *testHost) sendViaOldUI(request string) error {
-	ctx := await.Context(h.t)
+	ctx, cancel := context.WithTimeout(h.t.Context(), 10*time.Second) // the callers try again
+	defer cancel()
 	conn, _, err := websocket.Dial(ctx, "ws://"+h.uiAddr+"/ws", nil)
 	if err != nil {
 		return err

@@ -40,6 +40,7 @@ type testNode struct {
 	keyring     *keys.Keyring
 	clusterID   string
 	gatewayAddr string
+	releaseFile string // the command of the job "long" ends when it can delete this file
 
 	useModule       bool
 	onlyMinion      string                          // if set, launches go only to this minion
@@ -52,6 +53,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 	wrapperPort, apiPort := freePort(t), freePort(t)
 	node := &testNode{
 		salt: env, gatewayAddr: "127.0.0.1:" + wrapperPort, editPublication: func(*saltclient.Publication) {},
+		releaseFile: filepath.Join(dir, "release"),
 	}
 	conf, err := json.Marshal(map[string]any{ // JSON is YAML
 		"saltpeter_config": map[string]any{
@@ -62,7 +64,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 			"ping_timeout":     2,
 		},
 		"hello": newJob(env.wrapperPath, "sleep 0.3; echo done by $PPID"),
-		"long":  newJob(env.wrapperPath, "until rm "+env.wrapperPath+".release; do sleep 0.2; done"),
+		"long":  newJob(env.wrapperPath, "until rm "+node.releaseFile+"; do sleep 0.2; done"),
 	})
 	err = errors.Join(
 		err,
@@ -301,7 +303,7 @@ func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
 		if err := errors.Join(stop(minion.Name), n.salt.Start(minion.Name)); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(n.salt.wrapperPath+".release", nil, 0o644); err != nil {
+		if err := os.WriteFile(n.releaseFile, nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if got := n.waitForResults(t, run)[minion.ID]; got.State != "ok" || got.Presumed {
