@@ -87,7 +87,8 @@ func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 	t.Helper()
 	p := &process{t: t, cmd: cmd, exited: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = p, p
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: normalUser()}
+	// Linux shares processor time between sessions first, so the sample history gets its share on a busy host.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: normalUser()}
 	cmd.WaitDelay = time.Second // leftover child processes may hold the output pipe open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
