@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -123,9 +124,16 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 	targets := make([][]Target, len(e.runs))
 	outputs := make([]map[TargetKey][]byte, len(e.runs))
 	var nextNode atomic.Uint32
-	read := func(path string) ([]byte, error) {
+	read := func(path string) (body []byte, err error) {
 		n := c.Nodes[int(nextNode.Add(1))%len(c.Nodes)]
-		return n.request(ctx, http.MethodGet, path, nil, nil)
+		// An election may interrupt the request. No other node may answer in its place.
+		waitErr := Await(ctx, "an answer from "+n.Name, func() error {
+			if body, err = n.request(ctx, http.MethodGet, path, nil, nil); isRejection(err) {
+				return nil
+			}
+			return err
+		})
+		return body, cmp.Or(waitErr, err)
 	}
 	group := new(errgroup.Group)
 	group.SetLimit(8)
