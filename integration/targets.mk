@@ -63,7 +63,7 @@ torture: needs-root-system build #: break processes, networks and disks for SECO
 hosts: needs-root-system #: test DNS failures, new addresses, copied nodes, and slow links for SECONDS (60)
 	SP_STEADY=$(or $(SECONDS),60) $(RUN_RIG) -timeout 30m ./integration/hosts
 
-hostile: #: flood the nodes from one machine for SECONDS (60)
+hostile: #: flood the nodes from one machine for at least SECONDS (60)
 	SP_HOSTILE=$(or $(SECONDS),60) $(RUN_RIG) -timeout 30m ./integration/hostile
 
 # Mutation tests
