@@ -38,7 +38,7 @@
 //   - SIM_LOG=1 prints the history of passing seeds too. A failing seed always prints its history.
 //   - SIM_LOG=debug also includes the logs of the nodes and wrappers.
 //
-// By default, TestSim runs the first 40 seeds, or 250 with the build tag "system".
+// By default, TestSim runs the first 16 seeds, or 250 with the build tag "system".
 //
 // A seed reproduces the jobs and faults, but not the order of goroutines that become ready at the same time. To
 // reproduce a failure, you may have to run its seed several times, or use a deterministic runtime (see

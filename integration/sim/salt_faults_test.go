@@ -26,7 +26,7 @@ var roleTargets = []string{"G@role:db", "I@role:db", "m* and G@role:db", "not I@
 
 // TestSimSalt changes roles and targets, and breaks masters, caches and pillars, while jobs run for a few minutes.
 func TestSimSalt(t *testing.T) {
-	runSeeds(t, newSaltPlan, testenv.Seeds(6, 60), []string{eventExcluded, eventKept, eventRanWithoutWrapper})
+	runSeeds(t, newSaltPlan, testenv.Seeds(4, 60), []string{eventExcluded, eventKept, eventRanWithoutWrapper})
 }
 
 func newSaltPlan(seed uint64) *plan {

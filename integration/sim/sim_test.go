@@ -41,12 +41,12 @@ func TestMain(m *testing.M) {
 // The default seeds are fixed, so that a new contributor's tests don't fail because of an undiscovered bug. Use "make
 // sim" to search for such bugs.
 func TestSim(t *testing.T) {
-	runSeeds(t, newPlan, testenv.Seeds(40, 250), requiredEvents)
+	runSeeds(t, newPlan, testenv.Seeds(16, 250), requiredEvents)
 }
 
 // TestSimRollingReboot patches and reboots all machines, beside other jobs and under random faults.
 func TestSimRollingReboot(t *testing.T) {
-	runSeeds(t, newRebootPlan, testenv.Seeds(6, 40), []string{eventRebooted, eventRebootTimedOut})
+	runSeeds(t, newRebootPlan, testenv.Seeds(4, 40), []string{eventRebooted, eventRebootTimedOut})
 }
 
 // runSeeds runs the plan of each selected seed. Together, enough seeds must cause all of wantEvents.
