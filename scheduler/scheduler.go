@@ -115,7 +115,7 @@ func (s *Scheduler) ConfirmRunning(refs []saltpeter.TargetRef) {
 	}
 }
 
-// IsConfirmedRunning reports whether this leader has been told that the target's command is running.
+// IsConfirmedRunning reports whether this leader has a confirmation that the target's command is running.
 func (s *Scheduler) IsConfirmedRunning(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.silence.isConfirmedRunning(ref)

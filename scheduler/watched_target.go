@@ -42,7 +42,7 @@ type watchedTarget struct {
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.
 	wrapperSeen bool
-	// isConfirmedRunning is true once the wrapper, or else Salt, has told this leader that the command is running.
+	// isConfirmedRunning is true once the wrapper, or else Salt, has confirmed to this leader that the command runs.
 	isConfirmedRunning bool
 	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
 	failReason string

@@ -33,7 +33,7 @@ type Leader interface {
 	Lock(ctx context.Context, refusal saltpeter.LockRefusal) error
 	// Heard tells the leader which targets have sent a heartbeat since the previous call.
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
-	// ConfirmRunning tells the leader which of those heartbeats said that the command is still running.
+	// ConfirmRunning reports to the leader which of those heartbeats said that the command is still running.
 	ConfirmRunning(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 

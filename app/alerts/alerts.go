@@ -40,7 +40,7 @@ const (
 type Watcher struct {
 	State *fsm.Store
 	Term  uint64 // the Raft term in which this node leads
-	// IsRunning reports whether this leader has been told that a target's command is still running.
+	// IsRunning reports whether a target's machine has confirmed to this leader that its command still runs.
 	IsRunning func(saltpeter.TargetRef) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)

@@ -96,7 +96,7 @@ func (w *Watcher) mayNotHang(view *fsm.View, num uint64) bool {
 
 // inheritedCommands counts the commands of a run that a former leader has granted, and that have no result.
 type inheritedCommands struct {
-	running int // their machines have told this leader that they still run
+	running int // their machines have confirmed to this leader that they still run
 	unknown int // they may have ended
 }
 

@@ -48,7 +48,7 @@ func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) err
 	return err
 }
 
-// ConfirmRunning tells the leader that the commands of the given targets are still running.
+// ConfirmRunning reports to the leader that the commands of the given targets are still running.
 func (l LeaderClient) ConfirmRunning(ctx context.Context, refs []saltpeter.TargetRef) error {
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.ConfirmRunning, refs)
 	return err

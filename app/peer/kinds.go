@@ -46,7 +46,7 @@ var (
 	FinishPush = LeaderKind{13, cluster.High}
 	// MatchJob asks the leader which machines a job has.
 	MatchJob = LeaderKind{14, cluster.Normal}
-	// ConfirmRunning tells the leader which commands are still running.
+	// ConfirmRunning reports to the leader which commands are still running.
 	ConfirmRunning = LeaderKind{15, cluster.Normal}
 )
 

@@ -39,7 +39,7 @@ func TestHAProxyFailover(t *testing.T) {
 	}
 	tc.initCluster()
 	leader := tc.waitHealthy(1)
-	tc.startHAProxy(balancer, tc.writePatientHAProxyConfig())
+	tc.startHAProxy(balancer, tc.writeLenientHAProxyConfig())
 	addrs, err := client.ParseAddrs("http://" + balancer + ":8888")
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	}
 	tc.initCluster()
 	leader := tc.waitHealthy(1)
-	log := tc.startHAProxy(balancer, tc.writePatientHAProxyConfig())
+	log := tc.startHAProxy(balancer, tc.writeLenientHAProxyConfig())
 	url := "http://" + balancer + ":8888/api/v1"
 	tc.waitFor("an answer through the balancer",
 		func(context.Context) (bool, error) { return probeHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
@@ -251,9 +251,9 @@ func (b *syncBuffer) String() string {
 // shippedHAProxyConfig is the configuration file that users get.
 const shippedHAProxyConfig = "../../deploy/haproxy/haproxy.cfg"
 
-// writePatientHAProxyConfig writes a copy of shippedHAProxyConfig that takes no node out for being slow, and returns
+// writeLenientHAProxyConfig writes a copy of shippedHAProxyConfig that takes no node out for being slow, and returns
 // its path.
-func (tc *testCluster) writePatientHAProxyConfig() string {
+func (tc *testCluster) writeLenientHAProxyConfig() string {
 	tc.t.Helper()
 	shipped, err := os.ReadFile(shippedHAProxyConfig)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	_ "github.com/syscollective/saltpeter/wrapper" // likewise
 )
 
-// longCommand prints 80 lines, the last only after releaseLongRuns. DIR stands for the cluster's directory.
+// longCommand prints 80 lines, the last only after releaseLongRuns. DIR represents the cluster's directory.
 const longCommand = `for i in $(seq 1 79); do echo "line $i of $SP_MACHINE_ID"; ` +
 	`[ -e DIR/release ] || sleep 0.1; done; until [ -e DIR/release ]; do sleep 0.2; done; ` +
 	`echo "line 80 of $SP_MACHINE_ID"`

@@ -11,7 +11,7 @@
 // The leader was killed, and both it and one follower have a snapshot. The third node had stopped earlier, and has only
 // the first half of the log. So one node replays the entries whose effect the others load from a snapshot.
 //
-// The archives stand for users' data, so never make one again. To add a release, add it to [Commits], add what it newly
+// The archives represent users' data, so never make one again. To add a release, add it to [Commits], add what it newly
 // stores to the command record, and run "make record-release".
 package released
 

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// A skip behind an earlier run is judged by the execution logs, and by the order of the cluster's events. A run's own
+// A skip behind an earlier run is checked against the execution logs and the order of the events. A run's own
 // record would not do, because it shows when a command ended, and not when its result arrived.
 //
 // docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or while the
 // previous run is unfinished."
 
-// anyMachine stands for all machines of a run.
+// anyMachine represents all machines of a run.
 const anyMachine = ""
 
 // checkSkippedStarts checks that each of the job's overlap skips has an event, and that the run which the event names

@@ -12,22 +12,22 @@ import (
 
 const eventOverlapSkipped = "overlap-skipped"
 
-// overlapJudge judges each start or machine that is skipped because an earlier run is unfinished. It does so when the
+// overlapChecker checks each start or machine that is skipped because an earlier run is unfinished. It does so when the
 // skip is committed, and allows no time for anything. commitLog.mu guards its fields.
 //
 // docs/concepts.md: "A start is skipped if it isn't allowed at that moment, for example during maintenance or while the
 // previous run is unfinished."
-type overlapJudge struct {
-	// hasResult holds the targets whose wrappers an earlier entry has told that their result has arrived.
+type overlapChecker struct {
+	// hasResult holds the targets whose results an earlier entry has acknowledged to their wrappers.
 	hasResult map[saltpeter.TargetRef]bool
 	// unresolvedRuns holds the runs that had no machines yet, before or after the current entry.
 	unresolvedRuns map[uint64]*saltpeter.Run
 	skipCounts     map[string]uint64 // by job
 }
 
-// checkOverlapSkips judges the skips of a new entry. view is the state after it. The caller must hold c.mu.
+// checkOverlapSkips checks the skips of a new entry. view is the state after it. The caller must hold c.mu.
 func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
-	judge := &c.overlaps
+	checker := &c.overlaps
 	stillUnresolved := map[uint64]*saltpeter.Run{}
 	view.Unfinished(func(r *saltpeter.Run) bool {
 		if r.Counts.Total() == 0 {
@@ -35,10 +35,10 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 		}
 		return true
 	})
-	maps.Copy(judge.unresolvedRuns, stillUnresolved)
+	maps.Copy(checker.unresolvedRuns, stillUnresolved)
 
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
-		for _, skip := range judge.newSkips(view, &status) {
+		for _, skip := range checker.newSkips(view, &status) {
 			// A tick that is skipped behind a run counts as missed if the leader was late. Only then has it a detail.
 			isLateOverlap := skip.Reason == saltpeter.SkipMissed && skip.Detail != "" &&
 				!strings.Contains(skip.Detail, plannedByMarker)
@@ -58,19 +58,19 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 		})
 	}
 
-	judge.unresolvedRuns = stillUnresolved
+	checker.unresolvedRuns = stillUnresolved
 	for _, result := range commit.results {
 		reports, _ := result.(fsm.ReportResult)
 		for _, answer := range reports.Answers {
-			judge.hasResult[answer.Ref] = judge.hasResult[answer.Ref] || answer.Done
+			checker.hasResult[answer.Ref] = checker.hasResult[answer.Ref] || answer.Done
 		}
 	}
 }
 
 // newSkips returns the series of skips that have begun or grown since the previous call for that job.
-func (j *overlapJudge) newSkips(view *fsm.View, status *saltpeter.JobStatus) (skips []saltpeter.Skip) {
-	added := int64(status.Skipped) - int64(j.skipCounts[status.Job.Name])
-	j.skipCounts[status.Job.Name] = status.Skipped
+func (o *overlapChecker) newSkips(view *fsm.View, status *saltpeter.JobStatus) (skips []saltpeter.Skip) {
+	added := int64(status.Skipped) - int64(o.skipCounts[status.Job.Name])
+	o.skipCounts[status.Job.Name] = status.Skipped
 	if added <= 0 {
 		return nil
 	}

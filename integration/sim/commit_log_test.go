@@ -72,7 +72,7 @@ type commitLog struct {
 	acked         map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
 	startedRuns   map[uint64]bool                // runs that earlier entries started
 	firstSent     map[sentUpdate]time.Time
-	overlaps      overlapJudge
+	overlaps      overlapChecker
 	forgottenUpTo uint64 // see forgetRecords
 }
 
@@ -81,7 +81,7 @@ func newCommitLog(w *world) *commitLog {
 		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[saltpeter.TargetRef]*targetHistory{},
 		acked: map[saltpeter.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
 		firstSent: map[sentUpdate]time.Time{},
-		overlaps: overlapJudge{
+		overlaps: overlapChecker{
 			hasResult: map[saltpeter.TargetRef]bool{}, unresolvedRuns: map[uint64]*saltpeter.Run{},
 			skipCounts: map[string]uint64{},
 		},
