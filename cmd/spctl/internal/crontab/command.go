@@ -34,7 +34,7 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	e.originalCommand = command
 
 	// Cron runs the command in the shell that SHELL names. The job has to call that shell explicitly.
-	shell := e.shell()
+	shell, _ := lookUpVariable(e.env, "SHELL")
 	hasCustomShell := !slices.Contains(defaultShells, shell)
 	if hasCustomShell {
 		quoted, err := syntax.Quote(command, syntax.LangPOSIX)
@@ -68,16 +68,6 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 		r.addNote(e.line, "%s, as under cron; %s", trap.Problem, trap.Fix)
 	}
 	return true
-}
-
-// shell returns the value of the entry's SHELL variable, or "" if the crontab doesn't set it.
-func (e *cronEntry) shell() (name string) {
-	for _, v := range e.env {
-		if v.Name == "SHELL" {
-			name = v.Value
-		}
-	}
-	return name
 }
 
 // cutStdin splits a crontab command into the shell command and its standard input. As in cron, the first unescaped %

@@ -81,6 +81,8 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	for i := range sources {
 		zone := cmp.Or(opts.Zone, sources[i].Zone)
 		r := crontabParser{src: &sources[i], opts: opts, zone: normalizeZone(zone)}
+		r.env = map[string]string{}
+		r.reportedMailTo = map[string]bool{}
 		r.parseFile()
 		entries = append(entries, r.entries...)
 		notes = append(notes, r.notes...)

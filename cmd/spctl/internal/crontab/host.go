@@ -48,7 +48,7 @@ func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 			continue
 		}
 		for _, name := range host.Variables {
-			if !slices.ContainsFunc(e.env, func(v Variable) bool { return v.Name == name }) {
+			if _, isSet := lookUpVariable(e.env, name); !isSet {
 				lostVariables[name] = true
 			}
 		}

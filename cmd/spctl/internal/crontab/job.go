@@ -86,7 +86,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 			if job.Name != "" {
 				part.Name = names.Reserve(job.Name)
 			} else {
-				part.Name = names.reserveNameFor(job.originalCommand)
+				part.Name = names.reserveNameFor(job.originalCommand, job.Env)
 			}
 			named = append(named, part)
 		}
@@ -149,7 +149,6 @@ func (e *cronEntry) toJob() Job {
 		}
 		j.Env = append(j.Env, v)
 	}
-	slices.SortFunc(j.Env, func(a, b Variable) int { return cmp.Compare(a.Name, b.Name) })
 	return j
 }
 

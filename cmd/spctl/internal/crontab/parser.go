@@ -3,7 +3,6 @@ package crontab
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -28,13 +27,13 @@ type crontabParser struct {
 
 	// These fields come from the lines read so far, and apply to the next job.
 	zone       string
-	env        []Variable
+	env        map[string]string
 	comment    []string
 	identifier string
 
 	entries        []cronEntry
 	notes          []Note
-	reportedMailTo []string // MAILTO values that already have a note
+	reportedMailTo map[string]bool // MAILTO values that already have a note
 }
 
 // cronEntry is a parsed crontab line that cron would run.
@@ -47,8 +46,8 @@ type cronEntry struct {
 	zone            string
 	user            string
 	command         string
-	originalCommand string // the command as written in the crontab, used to name the job
-	env             []Variable
+	originalCommand string     // the command as written in the crontab, used to name the job
+	env             []Variable // sorted by name
 }
 
 // parseFile parses the crontab into r.entries and r.notes. A file that cron would ignore yields no entries.
@@ -167,7 +166,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 		schedule:   sched,
 		zone:       r.zone,
 		user:       r.defaultUser(),
-		env:        slices.Clone(r.env),
+		env:        r.sortedVariables(),
 	}
 	if r.hasUserColumn {
 		if !r.checkUserColumn(line, rest) {

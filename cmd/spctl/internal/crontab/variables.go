@@ -2,6 +2,7 @@ package crontab
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -56,8 +57,8 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	case "CRON_TZ":
 		r.setZone(line, value)
 	case "MAILTO":
-		if value != "" && !slices.Contains(r.reportedMailTo, value) {
-			r.reportedMailTo = append(r.reportedMailTo, value)
+		if value != "" && !r.reportedMailTo[value] {
+			r.reportedMailTo[value] = true
 			r.addNote(line,
 				"output is no longer mailed (MAILTO=%s): set notify_output, or read it with spctl logs JOB", value)
 		}
@@ -70,14 +71,33 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 			"the random delay of up to %s minutes is not imported; add splay: %sm to spread the starts", value, value)
 	default:
 		isDefined := func(other string) bool {
-			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
+			_, found := r.env[other]
+			return found
 		}
 		if found, _ := script.FindUnexpandedShellSyntax(name, value, isDefined); found != "" {
 			r.addNote(line, "%s contains %s: neither cron nor Saltpeter expands it; write the full value", name, found)
 		}
-		r.env = slices.DeleteFunc(r.env, func(v Variable) bool { return v.Name == name })
-		r.env = append(r.env, Variable{name, value})
+		r.env[name] = value
 	}
+}
+
+// sortedVariables returns the variables that are set so far, sorted by name.
+func (r *crontabParser) sortedVariables() (env []Variable) {
+	for _, name := range slices.Sorted(maps.Keys(r.env)) {
+		env = append(env, Variable{name, r.env[name]})
+	}
+	return env
+}
+
+// lookUpVariable finds a variable in env, which is sorted by name.
+func lookUpVariable(env []Variable, name string) (value string, found bool) {
+	i, found := slices.BinarySearchFunc(env, name, func(v Variable, name string) int {
+		return cmp.Compare(v.Name, name)
+	})
+	if !found {
+		return "", false
+	}
+	return env[i].Value, true
 }
 
 // setZone applies a CRON_TZ assignment, which sets the time zone of the crontab lines below it.
