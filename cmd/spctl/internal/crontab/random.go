@@ -14,6 +14,10 @@ const shortestMonthDays = 28
 // resolveRandomTimes replaces each random time in a crontab line, such as the minute 0~30, with a fixed one. The same
 // line always gives the same result.
 func resolveRandomTimes(body string) string {
+	if strings.HasPrefix(body, "@") {
+		return body // the words after a macro are the command
+	}
+
 	// Cronie and OpenBSD's cron choose anew whenever they read the crontab. Here the line's text is the seed, so that
 	// identical lines on several machines still become one job.
 	hash := fnv.New64a()
