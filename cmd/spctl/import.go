@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/bounded"
@@ -42,16 +43,16 @@ func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination strin
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// readImportFile reads a file of up to maxImportBytes.
-func readImportFile(path string) ([]byte, error) {
+// readImportFile reads a file of up to maxBytes.
+func readImportFile(path string, maxBytes int64) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	text, err := bounded.ReadAll(file, maxImportBytes)
+	text, err := bounded.ReadAll(file, maxBytes)
 	if errors.Is(err, bounded.ErrTooLarge) {
-		return nil, fmt.Errorf("%s has more than %s: import it in parts", path, units.FormatSize(maxImportBytes))
+		return nil, fmt.Errorf("%s has more than %s: import it in parts", path, units.FormatSize(maxBytes))
 	}
 	return text, err
 }
@@ -65,7 +66,9 @@ func (f *importFlags) existingJobNames() (names []string) {
 		f.outputDir = ""
 	}
 	if f.outputDir != "" {
-		for _, j := range config.Load(f.outputDir).Jobs {
+		existing := config.Load(f.outputDir)
+		names = existing.Refused
+		for _, j := range existing.Jobs {
 			names = append(names, j.Name)
 		}
 	}
@@ -73,56 +76,68 @@ func (f *importFlags) existingJobNames() (names []string) {
 }
 
 // writeImportedJobs writes jobs as YAML files into dir, or to standard output if dir is "". Each job names its own
-// file. If one of the files already exists, nothing is written.
-func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
-	if dir == "" {
-		return c.printImportedJobs(jobs)
-	}
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return notFoundErrorf("there is no directory %s: nothing was written", dir).
+// file. It returns the jobs that it wrote, and a note for each invalid job that it left out. If one of the files
+// already exists or would still be invalid, nothing is written.
+func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) (_ []crontab.Job, notes []crontab.Note, _ error) {
+	if _, err := os.Stat(dir); dir != "" && errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, notFoundErrorf("there is no directory %s: nothing was written", dir).
 			WithHint("create it, or choose another directory")
 	}
 
-	jobsByPath := map[string][]crontab.Job{}
-	for _, j := range jobs {
-		path := filepath.Join(dir, j.File+".yaml")
-		jobsByPath[path] = append(jobsByPath[path], j)
+	files, err := encodeImportedJobs(dir, jobs)
+	if err != nil { // checking each job alone is slow, and rarely needed
+		jobs, notes = crontab.RemoveInvalidJobs(jobs)
+		files, err = encodeImportedJobs(dir, jobs)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 
-	// Encode and check all files before writing the first one.
-	texts := map[string][]byte{}
-	for path, fileJobs := range jobsByPath {
-		text, err := crontab.EncodeYAML(fileJobs)
-		if err != nil {
-			return err
+	for _, file := range files {
+		if dir == "" {
+			c.printData("%s", file.Data)
+			continue
 		}
-		if _, err := os.Lstat(path); err == nil {
-			return conflictErrorf("%s already exists: nothing was written", path).
-				WithHint("move the file, or choose another directory")
-		}
-		texts[path] = text
-	}
-
-	for _, path := range slices.Sorted(maps.Keys(texts)) {
-		if err := fileutil.CreateAtomic(path, texts[path]); err != nil {
-			return fmt.Errorf("write jobs: %w", err)
+		path := filepath.Join(dir, file.Name)
+		if err := fileutil.CreateAtomic(path, file.Data); err != nil {
+			return nil, nil, fmt.Errorf("write jobs: %w", err)
 		}
 		c.stderr("wrote %s\n", path)
 	}
-	return nil
+	return jobs, notes, c.outErr
 }
 
-// printImportedJobs writes jobs as YAML to standard output.
-func (c *cli) printImportedJobs(jobs []crontab.Job) error {
-	if len(jobs) == 0 {
-		return nil
+// encodeImportedJobs returns the jobs as new, valid configuration files for dir. If dir is "", it returns one file.
+func encodeImportedJobs(dir string, jobs []crontab.Job) (files []config.File, _ error) {
+	jobsByFile := map[string][]crontab.Job{}
+	for _, j := range jobs {
+		name := j.File + ".yaml"
+		if dir == "" {
+			name = "output.yaml"
+		}
+		jobsByFile[name] = append(jobsByFile[name], j)
 	}
-	text, err := crontab.EncodeYAML(jobs)
-	if err != nil {
-		return err
+
+	for _, name := range slices.Sorted(maps.Keys(jobsByFile)) {
+		path := filepath.Join(dir, name)
+		if _, err := os.Lstat(path); dir != "" && err == nil {
+			return nil, conflictErrorf("%s already exists: nothing was written", path).
+				WithHint("move the file, or choose another directory")
+		}
+		text, err := crontab.EncodeYAML(jobsByFile[name])
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, config.File{Name: name, Data: text})
 	}
-	c.printData("%s", text)
-	return c.outErr
+
+	existing, _ := config.ReadDir(dir) // their settings apply to the new jobs; their errors don't concern the import
+	for _, p := range config.Parse(append(existing, files...)).Problems {
+		if p.Level == config.LevelError && jobsByFile[p.File] != nil {
+			return nil, saltpeter.Errorf(saltpeter.CodeConfig, "nothing was written, because of %s", p)
+		}
+	}
+	return files, nil
 }
 
 // printImportNotes prints an import's notes, starting with those about entries that could not be converted. It returns

@@ -63,9 +63,11 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source) error {
 	im.ReservedNames = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
-	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
+	jobs, invalidNotes, err := c.writeImportedJobs(im.outputDir, jobs)
+	if err != nil {
 		return err
 	}
+	notes = append(notes, invalidNotes...)
 
 	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
 	c.reportCrontabImport(sources, jobs, notes)
@@ -164,9 +166,10 @@ func readCrontabs(ctx context.Context, machine, path string) ([]crontab.Source, 
 
 		// Any directory that the user names counts as a cron directory, or as a copy of one.
 		src := crontab.Source{Name: file, Path: abs, Machine: machine, InCronDir: isDir || crontab.InCronDir(abs)}
-		src.IsDir = statErr == nil && info.IsDir() // if Stat failed, ReadFile reports the problem
-		if !src.IsDir {
-			if src.Text, err = readImportFile(file); err != nil {
+		src.IsDir = statErr == nil && info.IsDir()                      // if Stat failed, ReadFile reports the problem
+		src.IsSpecial = isDir && !src.IsDir && !info.Mode().IsRegular() // reading a pipe could block forever
+		if !src.IsDir && !src.IsSpecial {
+			if src.Text, err = readImportFile(file, crontab.MaxFileBytes); err != nil {
 				return nil, fmt.Errorf("read crontab: %w", err)
 			}
 		}

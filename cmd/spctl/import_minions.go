@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxImportBytes limits how much spctl reads from a file of crontabs or Salt schedules, or from a program that
-// collects them.
+// maxImportBytes limits how much spctl reads from a file of Salt schedules, or from a program that collects
+// schedules or crontabs.
 const maxImportBytes = 256 << 20
 
 // callMinions calls a Salt function on the minions that --minions selects. function is the function's name followed by

@@ -128,7 +128,7 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 		file = "/dev/stdin"
 		src.Name = "standard input"
 	}
-	if src.Text, err = readImportFile(file); err != nil {
+	if src.Text, err = readImportFile(file, maxImportBytes); err != nil {
 		return src, notFoundErrorf("read schedules: %w", err)
 	}
 	absPath, err := filepath.Abs(file)
@@ -172,9 +172,11 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	if err != nil {
 		return usageErrorf("%v", err).WithHint("nothing was imported; correct the file, or use --minions")
 	}
-	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
+	jobs, invalidNotes, err := c.writeImportedJobs(im.outputDir, jobs)
+	if err != nil {
 		return err
 	}
+	notes = append(notes, invalidNotes...)
 
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
 	omitted := c.printImportNotes(notes)

@@ -18,6 +18,10 @@ var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)
 	command = r.unescapeCommand(e.line, command)
+	if endsInBackslash(text) || (!hasInput && endsInBackslash(command)) {
+		r.addSkipNote(e.line, "ends in a backslash, but cron never joins lines: write the whole command on one line")
+		return false
+	}
 	parser := syntax.NewParser(syntax.Variant(syntax.LangBash), syntax.KeepComments(true)) // for isSimpleCommand
 	parsed, err := parser.Parse(strings.NewReader(command), "")
 	switch {
@@ -47,7 +51,9 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 
 	// The text after cron's % becomes a here-document. Braces make it the input of a whole pipeline or list.
 	if hasInput { // parsed is valid, because a parse error with input returned above
-		command = escapeFinalBackslash(command)
+		if endsInBackslash(command) {
+			command += `\` // or it would escape the text that follows
+		}
 		if !hasCustomShell && !isSimpleCommand(parsed) {
 			command = "{ " + command + "\n}"
 		}
@@ -99,13 +105,10 @@ func (r *crontabParser) unescapeCommand(line int, command string) string {
 	return strings.NewReplacer(`\%`, "%", twoBackslashes, replacement).Replace(command)
 }
 
-// escapeFinalBackslash escapes a lone backslash at the end of a shell command, so that text can follow the command.
-func escapeFinalBackslash(command string) string {
-	backslashCount := len(command) - len(strings.TrimRight(command, `\`))
-	if backslashCount%2 == 1 {
-		return command + `\`
-	}
-	return command
+// endsInBackslash reports whether text ends in a backslash that isn't itself escaped.
+func endsInBackslash(text string) bool {
+	backslashCount := len(text) - len(strings.TrimRight(text, `\`))
+	return backslashCount%2 == 1
 }
 
 // withHeredoc returns a shell script that runs command with the given input as a here-document.

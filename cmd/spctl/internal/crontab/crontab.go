@@ -30,6 +30,8 @@ type Source struct {
 	InCronDir bool
 	// IsDir is true if the path is a directory and not a crontab.
 	IsDir bool
+	// IsSpecial is true if the path is a pipe, a socket or a device in a directory of crontabs. It has no Text.
+	IsSpecial bool
 	// Attributes holds the file's owner and permissions. It is nil if they are not meaningful, as for a copy.
 	Attributes *FileAttributes
 	// Host describes the cron setup of the file's machine. It is nil if the machine was not inspected.

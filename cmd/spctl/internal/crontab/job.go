@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"mvdan.cc/sh/v3/syntax"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/script"
@@ -39,7 +41,7 @@ type Job struct {
 	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
 	TargetType string
 
-	originalCommand string // the command as written in the crontab, used to name the job
+	entry *cronEntry // the job's first crontab line; nil if the job is not from a crontab
 }
 
 // mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. No job gets a
@@ -86,7 +88,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 			if job.Name != "" {
 				part.Name = names.Reserve(job.Name)
 			} else {
-				part.Name = names.reserveNameFor(job.originalCommand, job.Env)
+				part.Name = names.reserveNameFor(job.entry.originalCommand, job.entry.env)
 			}
 			named = append(named, part)
 		}
@@ -123,23 +125,38 @@ func (e *cronEntry) position() string { return fmt.Sprintf("%s:%d", e.source.Nam
 
 func (e *cronEntry) toJob() Job {
 	j := Job{
-		Name:            e.identifier,
-		File:            outputFileName(e.source),
-		Comment:         e.comment,
-		Origins:         []string{e.position()},
-		Schedule:        e.schedule.expr,
-		DayMatch:        e.schedule.dayMatch,
-		Timezone:        e.zone,
-		Machines:        []string{e.source.Machine},
-		Command:         e.command,
-		User:            e.user,
-		originalCommand: e.originalCommand,
-	}
-	if isUsableAsDescription(e.comment, e.originalCommand) {
-		j.Description = plain.MultiLine(strings.Join(e.comment, "\n"))
-		j.Comment = nil
+		Name:     e.identifier,
+		File:     outputFileName(e.source),
+		Origins:  []string{e.position()},
+		Schedule: e.schedule.expr,
+		DayMatch: e.schedule.dayMatch,
+		Timezone: e.zone,
+		Machines: []string{e.source.Machine},
+		User:     e.user,
+		entry:    e,
 	}
 
+	// A comment above a commented-out line describes this job only if that line has the same name.
+	var description []string
+	words := jobNameWordsFromCommand(e.originalCommand, nil)
+	for _, line := range e.comment {
+		if line.disabledJob == nil || slices.Equal(line.disabledJob, words) {
+			description = append(description, line.text)
+		} else {
+			j.Comment = append(j.Comment, line.text)
+		}
+	}
+	if isUsableAsDescription(description, e.originalCommand) {
+		j.Description = strings.Join(description, "\n")
+	} else {
+		j.Comment = append(j.Comment, description...)
+	}
+
+	isDefined := func(name string) bool {
+		_, found := lookUpVariable(e.env, name)
+		return found
+	}
+	var exports strings.Builder
 	for _, v := range e.env {
 		switch {
 		case v.Name == "SHELL" && slices.Contains(defaultShells, v.Value):
@@ -147,8 +164,15 @@ func (e *cronEntry) toJob() Job {
 		case v.Name == "HOME":
 			j.Cwd = v.Value // cron starts commands in $HOME
 		}
-		j.Env = append(j.Env, v)
+		// The configuration refuses a value such as $HOME/bin in env. Cron passes it on as it is written.
+		found, _ := script.FindUnexpandedShellSyntax(v.Name, v.Value, isDefined)
+		if found != "" && syntax.ValidName(v.Name) {
+			fmt.Fprintf(&exports, "export %s=%s; ", v.Name, plain.ShellQuote(v.Value))
+		} else {
+			j.Env = append(j.Env, v)
+		}
 	}
+	j.Command = exports.String() + e.command
 	return j
 }
 

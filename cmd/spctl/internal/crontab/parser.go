@@ -1,10 +1,14 @@
 package crontab
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // A crontab consists of comments, variable assignments and jobs:
@@ -14,6 +18,17 @@ import (
 //	30 2 * * * root /usr/local/bin/backup
 //
 // Only system crontabs, such as /etc/crontab, have the user column ("root" above).
+
+// These limits bound the time and memory that one crontab takes. Real crontabs stay far below them.
+const (
+	// MaxFileBytes is the size of the largest crontab.
+	MaxFileBytes = 16 << 20
+	maxLines     = 100_000
+	// maxLineBytes is the longest argument that Linux passes to a shell. It also bounds the shell parser's recursion.
+	maxLineBytes = 128 << 10
+	// variableOverheadBytes is what each copy of a variable counts toward MaxFileBytes, besides its text.
+	variableOverheadBytes = 64
+)
 
 // crontabParser holds the state for parsing one crontab.
 type crontabParser struct {
@@ -28,9 +43,10 @@ type crontabParser struct {
 	// These fields come from the lines read so far, and apply to the next job.
 	zone       string
 	env        map[string]string
-	comment    []string
+	comment    []commentLine
 	identifier string
 
+	variableBytes  int // the size of the variables of all entries
 	entries        []cronEntry
 	notes          []Note
 	reportedMailTo map[string]bool // MAILTO values that already have a note
@@ -40,8 +56,8 @@ type crontabParser struct {
 type cronEntry struct {
 	source          *Source
 	line            int
-	comment         []string // the comment lines directly above the entry
-	identifier      string   // the entry's name in Salt's cron state, or empty
+	comment         []commentLine // the comment lines directly above the entry
+	identifier      string        // the entry's name in Salt's cron state, or empty
 	schedule        schedule
 	zone            string
 	user            string
@@ -54,6 +70,14 @@ type cronEntry struct {
 func (r *crontabParser) parseFile() {
 	if r.src.IsDir {
 		r.addSkipNote(wholeFile, "is a subdirectory: pass it as an argument to import its files")
+		return
+	}
+	if r.src.IsSpecial {
+		r.addSkipNote(wholeFile, "is not a regular file, so cron ignores it")
+		return
+	}
+	if bytes.Count(r.src.Text, []byte("\n")) > maxLines {
+		r.addSkipNote(wholeFile, "has more than %d lines: import it in parts", maxLines)
 		return
 	}
 	// Cron reads a file with only CR as one line. A final LF, which some editors add, doesn't change that.
@@ -83,6 +107,10 @@ func (r *crontabParser) parseLines() {
 		return
 	}
 	lines := strings.Split(text, "\n")
+	if i := slices.IndexFunc(lines, func(line string) bool { return len(line) > maxLineBytes }); i >= 0 {
+		r.addSkipNote(wholeFile, "line %d has more than %d bytes: shorten it", i+1, maxLineBytes)
+		return
+	}
 	r.detectCronFlavor(lines)
 	r.hasUserColumn = r.detectUserColumn(lines)
 
@@ -113,15 +141,34 @@ func (r *crontabParser) parseLines() {
 		}
 		r.readEntry(lineNumber, body)
 		r.forgetComments()
+		if r.variableBytes > MaxFileBytes {
+			r.entries, r.notes = nil, nil
+			r.addSkipNote(wholeFile, "is too large, because each job gets all variables above it: import it in parts")
+			return
+		}
 	}
 }
 
-// readComment saves a comment line for the job below it. It skips column headers such as "m h dom mon dow", and the
-// markers of Salt's cron states. A commented-out job takes the comments above it with it.
+// commentLine is one line of a comment in a crontab.
+type commentLine struct {
+	text string
+	// disabledJob holds the name words of the commented-out job below the line, if there is one.
+	disabledJob []string
+}
+
+// readComment saves a comment line for the job below it. It skips column headers such as "m h dom mon dow", the markers
+// of Salt's cron states, and commented-out jobs.
 func (r *crontabParser) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(strings.TrimPrefix(body, "#DISABLED#"), "#"))
-	if _, _, err := r.cutSchedule(text); err == nil || strings.HasPrefix(text, "@reboot") {
-		r.forgetComments()
+	if _, command, err := r.cutSchedule(strings.Replace(text, "@reboot", "@daily", 1)); err == nil {
+		if r.hasUserColumn {
+			_, command, _ = cutWord(command)
+		}
+		words := jobNameWordsFromCommand(command, nil)
+		for i := len(r.comment) - 1; i >= 0 && len(words) > 0 && r.comment[i].disabledJob == nil; i-- {
+			r.comment[i].disabledJob = words
+		}
+		r.identifier = ""
 		return
 	}
 
@@ -130,12 +177,13 @@ func (r *crontabParser) readComment(body string) {
 	if plainIdentifier.MatchString(identifier) && !strings.HasPrefix(identifier, "saltpeter_") {
 		r.identifier = identifier
 	}
-	lower := strings.ToLower(text)
-	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
-	if text != "" && !isColumnHeader && !strings.HasPrefix(text, "Lines below here are managed by Salt") {
-		r.comment = append(r.comment, strings.TrimSpace(text))
+	if text != "" && !headerPattern.MatchString(text) {
+		r.comment = append(r.comment, commentLine{text: plain.SingleLine(text, maxLineBytes)})
 	}
 }
+
+var headerPattern = regexp.MustCompile(
+	`(?i)^\W*m\w*\W+h\w*\W+dom\W+mon\w*\W+dow\b|^Lines below here are managed by Salt`)
 
 var plainIdentifier = regexp.MustCompile(`^[A-Za-z][\w.-]{0,47}$`)
 
@@ -166,7 +214,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 		schedule:   sched,
 		zone:       r.zone,
 		user:       r.defaultUser(),
-		env:        r.sortedVariables(),
+		env:        r.copyVariables(),
 	}
 	if r.hasUserColumn {
 		if !r.checkUserColumn(line, rest) {
@@ -217,21 +265,15 @@ func cutWord(text string) (word, rest string, found bool) {
 }
 
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
-var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
+var flagsPattern = regexp.MustCompile(`^(?:-[nqs]+(?:[ \t]+|$))+`)
 
 // cutCommandFlags removes leading flags, such as -n, from a crontab command, and adds a note about them. These flags
 // are a feature of the cronie daemon. ok is false if the crontab is for Debian's cron, where a command with flags never
 // worked.
 func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
-	letters := ""
-	for {
-		flag := flagsPattern.FindString(rest)
-		if flag == "" {
-			break
-		}
-		letters += strings.TrimSpace(strings.TrimPrefix(flag, "-"))
-		rest = rest[len(flag):]
-	}
+	flags := flagsPattern.FindString(rest)
+	rest = rest[len(flags):]
+	letters := strings.Join(strings.Fields(strings.ReplaceAll(flags, "-", "")), "")
 	if letters == "" {
 		return rest, true
 	}

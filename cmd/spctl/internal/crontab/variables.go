@@ -81,10 +81,11 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	}
 }
 
-// sortedVariables returns the variables that are set so far, sorted by name.
-func (r *crontabParser) sortedVariables() (env []Variable) {
+// copyVariables returns the variables that are set so far, sorted by name, and adds their size to r.variableBytes.
+func (r *crontabParser) copyVariables() (env []Variable) {
 	for _, name := range slices.Sorted(maps.Keys(r.env)) {
 		env = append(env, Variable{name, r.env[name]})
+		r.variableBytes += variableOverheadBytes + len(name) + len(r.env[name])
 	}
 	return env
 }

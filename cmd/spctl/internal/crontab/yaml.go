@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/syscollective/saltpeter/config"
 )
 
 // EncodeYAML encodes jobs as a configuration file. It quotes strings that a YAML parser would otherwise read as another
@@ -31,6 +33,38 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 		}
 	}
 	return out.Bytes(), nil
+}
+
+// RemoveInvalidJobs returns the jobs that the configuration accepts, and a note for each of the others.
+func RemoveInvalidJobs(jobs []Job) (valid []Job, notes []Note) {
+	for _, job := range jobs {
+		err := job.validate()
+		if err == nil {
+			valid = append(valid, job)
+			continue
+		}
+		note := Note{Source: job.Origins[0], Skipped: true, Text: "would be an invalid job: " + err.Error()}
+		if job.entry != nil {
+			note.Source = job.entry.source.Name
+			note.Line = job.entry.line
+		}
+		notes = append(notes, note)
+	}
+	return valid, notes
+}
+
+// validate returns the first error that the configuration finds in the job.
+func (j *Job) validate() error {
+	text, err := EncodeYAML([]Job{*j})
+	if err != nil {
+		return err
+	}
+	for _, p := range config.Parse([]config.File{{Name: "job.yaml", Data: text}}).Problems {
+		if p.Level == config.LevelError {
+			return fmt.Errorf("%s: %s", p.Path, p.Message)
+		}
+	}
+	return nil
 }
 
 // yamlComment returns the comment to write above the converted job. It gives the job's location in the crontab,
