@@ -66,6 +66,35 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	return files, problems
 }
 
+// IsReadWithDirectory reports whether [Load] reads the file at path as a part of its directory's configuration. It
+// ignores a file with another extension, and a hidden file that seems to belong to another tool.
+func IsReadWithDirectory(path string) bool {
+	name := filepath.Base(path)
+	if !strings.HasPrefix(name, ".") {
+		return isConfigFile(name)
+	}
+	data, _ := readFile(path) // LoadFile reports the error
+	return isConfigFile(name) && len(Parse([]File{{Name: name, Data: data}}).UsedFiles) > 0
+}
+
+// LoadFile is like [Load], but reads only the YAML file at path, whatever its name.
+func LoadFile(path string) *Result {
+	data, err := readFile(path)
+	if err != nil {
+		problem := saltpeter.Problem{File: path, Level: LevelError, Message: stripPathFromError(err).Error()}
+		return new(parseCache).load(nil, []saltpeter.Problem{problem})
+	}
+
+	result := Parse([]File{{Name: "jobs.yaml", Data: data}})
+	if warning, found := wrongExtensionWarning(filepath.Base(path)); found {
+		result.AddProblem(warning)
+	}
+	for i := range result.Problems {
+		result.Problems[i].File = path
+	}
+	return result
+}
+
 // isConfigFile reports whether a file with this name is part of the configuration. The name must end in .yaml or .ics.
 func isConfigFile(name string) bool {
 	isEmacsLock := strings.HasPrefix(name, ".#") // a dangling symlink
@@ -117,19 +146,25 @@ func stripPathFromError(err error) error {
 // not match backup copies (.bak, ~).
 var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml|yam|ymal|yalm)(?:\.txt)?\s*$`)
 
+// wrongExtensionWarning returns a warning if a file's name has a mistaken extension.
+func wrongExtensionWarning(name string) (_ saltpeter.Problem, found bool) {
+	match := wrongExtensionPattern.FindStringSubmatch(name)
+	if match == nil {
+		return saltpeter.Problem{}, false
+	}
+	return saltpeter.Problem{
+		File: name, Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
+		Hint: "rename it to " + match[1] + ".yaml", Ignored: true,
+	}, true
+}
+
 // ignoredEntryWarning returns a warning if an entry of dir looks like configuration but is not read. Examples are a
 // file named jobs.yml, and a subdirectory that contains YAML files.
 func ignoredEntryWarning(dir string, entry os.DirEntry) (_ saltpeter.Problem, found bool) {
-	p := saltpeter.Problem{
-		File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
-		Ignored: true,
+	if warning, found := wrongExtensionWarning(entry.Name()); found && !entry.IsDir() {
+		return warning, true
 	}
-
-	match := wrongExtensionPattern.FindStringSubmatch(entry.Name())
-	if match != nil && !entry.IsDir() {
-		p.Hint = "rename it to " + match[1] + ".yaml"
-		return p, true
-	}
+	p := saltpeter.Problem{File: entry.Name(), Level: LevelWarning, Ignored: true}
 
 	// Anything but a regular file may be a directory, or a symlink to one.
 	if entry.Type().IsRegular() {

@@ -45,7 +45,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 		Short: "Check the *.yaml files of a directory (/etc/saltpeter); needs no node",
 		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. " +
 			"The exit code is 8 if they could not be activated. " +
-			"A file is checked together with its directory, whose other files show only their errors.\n\n" +
+			"A file is checked together with its directory, whose other files show only their errors. " +
+			"A file that a node would not read there, such as a temporary copy, is checked alone.\n\n" +
 			strictHelp + "\n\n" +
 			"With --online, a node also compares the files with the active configuration. For an admin, it matches " +
 			"every job's targets too, and all nodes check the paths and addresses in the settings. " +
@@ -69,12 +70,13 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// checkPaths checks each directory that is in paths, or has a file in it.
+// checkPaths checks each directory that is in paths, or has a file in it. It checks a file that is no part of its
+// directory's configuration alone.
 func (c *cli) checkPaths(ctx context.Context, paths []string, opts checkOptions) error {
-	filesByDir := map[string][]string{}
+	filesByDir := map[string][]string{} // a file that is checked alone counts as a directory
 	for _, path := range paths {
 		dir, file := path, wholeDirectory
-		if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		if info, err := os.Stat(path); err == nil && !info.IsDir() && config.IsReadWithDirectory(path) {
 			dir, file = filepath.Dir(path), filepath.Base(path)
 		}
 		filesByDir[dir] = append(filesByDir[dir], file)
@@ -99,14 +101,23 @@ func (c *cli) checkPaths(ctx context.Context, paths []string, opts checkOptions)
 }
 
 func (c *cli) checkDirectory(ctx context.Context, dir string, opts checkOptions) (*config.Result, error) {
-	result := config.Load(dir)
+	info, err := os.Stat(dir)
+	isDir := err == nil && info.IsDir()
+	load := config.LoadFile
+	if isDir {
+		load = config.Load
+	}
+	result := load(dir)
 	c.checkCertificate(result)
+
+	ctx, cancel := c.requestContext(ctx)
+	defer cancel()
 	if opts.online {
-		ctx, cancel := c.requestContext(ctx)
-		defer cancel()
 		if err := c.checkTargets(ctx, result); err != nil {
 			return nil, err
 		}
+	}
+	if opts.online && isDir { // one file can't be compared with the whole active configuration
 		if err := c.checkAgainstActiveConfig(ctx, dir, result); err != nil {
 			if opts.strict {
 				return nil, err
@@ -143,8 +154,7 @@ func (c *cli) checkCertificate(result *config.Result) {
 // wholeDirectory represents all files in a list of file names.
 const wholeDirectory = "."
 
-// keepRelevantProblems reduces a result to its errors, and the other problems of the named files. It is an error to
-// name a file that isn't read.
+// keepRelevantProblems reduces a result to its errors, and the other problems of the named files.
 func keepRelevantProblems(result *config.Result, files []string) {
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {
 		isNamed := slices.Contains(files, wholeDirectory) || slices.Contains(files, p.File)
@@ -157,15 +167,6 @@ func keepRelevantProblems(result *config.Result, files []string) {
 		}
 		return isDropped
 	})
-	for _, file := range files {
-		hasError := func(p saltpeter.Problem) bool { return p.File == file && p.Level == config.LevelError }
-		if file != wholeDirectory && !slices.Contains(result.Files, file) &&
-			!slices.ContainsFunc(result.Problems, hasError) {
-			result.AddProblem(saltpeter.Problem{
-				File: file, Level: config.LevelError, Message: "was not checked, because its name doesn't end in .yaml",
-			})
-		}
-	}
 }
 
 func (c *cli) showConfigCheck(dir string, result *config.Result) error {
