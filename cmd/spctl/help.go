@@ -17,7 +17,7 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "help [COMMAND|TOPIC|KEY]",
 		Short: "Show the help of a command, or a page of the manual",
-		Long: "Show the help of a command, a page of the manual, or its entry for a job key or a setting. " +
+		Long: "Show the help of a command, a page of the manual, or what it says about a key. " +
 			"If a command and a topic have the same name, the page is shown.\n\nTopics: " +
 			strings.Join(helpTopics(), ", ") + ".",
 		Example: "  spctl help start\n  spctl help quickstart\n  spctl help batch_size",
@@ -91,7 +91,12 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 
 	// If a page is about the command of the same name, prefer the page. The command's help is also available through
 	// --help. A key's entry follows either.
-	entry := renderManualPage(findKeyEntries(strings.ReplaceAll(topic, "-", "_")), c.textWidth(), c.useColor())
+	key := topic[strings.LastIndexByte(topic, '.')+1:] // as in retry.times
+	entry, mentions := findKeyEntries(strings.ReplaceAll(key, "-", "_"))
+	if entry == "" && key != "" && !isPage && !isCommand {
+		entry = mentions
+	}
+	entry = renderManualPage(entry, c.textWidth(), c.useColor())
 	switch {
 	case isCommand && isRenamed:
 		if err := command.Help(); err != nil {

@@ -1,34 +1,68 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/syscollective/saltpeter/docs"
 )
 
-// keyTopics are the pages whose tables describe the job keys and the settings.
-var keyTopics = []string{"jobs", "configuration"}
-
-// findKeyEntries returns the manual's entries for a job key or a setting as Markdown, or "" if there is none.
-func findKeyEntries(key string) string {
-	var entries []string
-	for _, topic := range keyTopics {
-		page, _ := docs.Pages.ReadFile(topic + ".md") // the pages are embedded
-		hasDefaults := false
-		for line := range strings.Lines(string(page)) {
-			hasDefaults = strings.HasPrefix(line, "|") && (hasDefaults || strings.Contains(line, " | default |"))
-			if hasDefaults && strings.HasPrefix(line, "| `"+key+"` |") {
-				entries = append(entries, formatKeyEntry(topic, strings.Split(line, "|")[1:]))
-			}
-		}
-	}
-	return strings.Join(entries, "\n")
+// keyPages lists the pages that describe the keys of the configuration files. If a page has tables of keys, header is
+// a part of their first line, and title says what those keys are.
+var keyPages = []struct{ topic, header, title string }{
+	{"jobs", " | default |", "Job key"},
+	{"configuration", " | default |", "Setting"},
+	{"channels", "| key |", "Channel key"},
+	{"rollouts", "| key under", "Reboot key"},
+	{"security", "| optional key", "OpenID Connect key"},
+	{topic: "retries"},
+	{topic: "stopping"},
 }
 
-// formatKeyEntry turns the cells of a table's row into paragraphs. They are the key, its default and its meaning.
-func formatKeyEntry(topic string, cells []string) string {
-	title := map[string]string{"jobs": "Job key", "configuration": "Setting"}[topic]
-	meaning := strings.ReplaceAll(strings.TrimSpace(cells[2]), "](#", "]("+topic+".md#")
+// manualBlockPattern matches an example, a table or a paragraph of the manual.
+var manualBlockPattern = regexp.MustCompile("(?m)^```(?s:.*?)^```$|(?:^\\|.*\n)+|^.+")
+
+// findKeyEntries returns the manual's entries for a key, and the other passages that show it, both as Markdown.
+func findKeyEntries(key string) (entries, mentions string) {
+	name := strings.ReplaceAll(regexp.QuoteMeta(strings.ToValidUTF8(key, "?")), "_", "[_-]")
+	ownRow := regexp.MustCompile("^\\| (`-.`, )?`(--)?" + name + "` \\|") // a node's keys are listed as flags
+	mention := regexp.MustCompile("`" + name + "[`:]|(\n *|{|, )" + name + ":")
+	for _, page := range keyPages {
+		text, _ := docs.Pages.ReadFile(page.topic + ".md") // the pages are embedded
+		blocks := manualBlockPattern.FindAllString(strings.ReplaceAll(string(text), "](#", "]("+page.topic+".md#"), -1)
+		link := "\n\nSee [" + page.topic + ".md](" + page.topic + ".md).\n\n"
+		var passages []string
+		for _, block := range blocks {
+			if block[0] != '|' && mention.MatchString(block) {
+				passages = append(passages, block)
+			}
+			if page.header == "" || block[0] != '|' || !strings.Contains(block, page.header) {
+				continue
+			}
+			for row := range strings.Lines(block) {
+				if !strings.Contains(page.header, "default") {
+					row = strings.Replace(row, " | ", " | | ", 1)
+				}
+				if ownRow.MatchString(row) {
+					entries += formatKeyEntry(page.title, row) + link
+				} else if mention.MatchString(row) {
+					passages = append(passages, formatKeyEntry(page.title, row))
+				}
+			}
+		}
+		if len(passages) > 0 {
+			mentions += strings.Join(passages, "\n\n") + link
+		}
+	}
+	return strings.TrimSuffix(entries, "\n"), strings.TrimSuffix(mentions, "\n")
+}
+
+// formatKeyEntry turns a table's row into paragraphs. Its cells are the key, its default and its meaning.
+func formatKeyEntry(title, row string) string {
+	cells := strings.Split(row, "|")[1:]
+	if strings.HasPrefix(row, "| `-") {
+		title = "Node option"
+	}
 	fallback, isSetting := strings.CutSuffix(strings.TrimSpace(cells[1]), "†")
 	if isSetting {
 		fallback = joinNonEmpty(", or ", fallback, "the cluster's setting")
@@ -36,5 +70,5 @@ func formatKeyEntry(topic string, cells []string) string {
 	if fallback != "" {
 		fallback = "Default: " + fallback
 	}
-	return joinNonEmpty("\n\n", "## "+title+cells[0], meaning, fallback, "See ["+topic+".md]("+topic+".md).") + "\n"
+	return joinNonEmpty("\n\n", "## "+title+cells[0], strings.TrimSpace(cells[2]), fallback)
 }
