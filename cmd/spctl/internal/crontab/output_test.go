@@ -155,7 +155,7 @@ func FuzzConvert(f *testing.F) {
 		f.Add(text, false)
 	}
 	f.Add([]byte("# -a\rb: 1\x01\u2028c\nA=~\n-~ 1 * * * -n su -c 'rake a:b' x%\ta %\n"), true)
-	for _, odd := range []string{" ", "\t", "\r", "\x01", "\x7f", "\u0085", "\u2028", "\ufeff", "<<", "~", "#", "'", "!"} {
+	for _, odd := range append(strings.Split(" \t\r\x01\x7f\u0085\u2028\ufeff~#'!", ""), "<<") {
 		text := "#_a_\n#_\n_=_\nA=_a_\nB=\"_\"\n@daily a _ b\n@daily _a%_b%_%_\n@daily %_\n@daily cat%a_%\n"
 		f.Add([]byte(strings.ReplaceAll(text, "_", odd)), false)
 	}
