@@ -51,7 +51,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 		a.stopRunOfAbsentJob(r)
 	}
 	awaitsResources := isFirstBatch && len(s.resourcesOf(r)) > 0 // maintenance drops such a run without a failure
-	if w := a.findStoppingWindow(r); w != nil && r.Counts[saltpeter.Waiting] > 0 && !awaitsResources {
+	if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil && r.Counts[saltpeter.Waiting] > 0 && !awaitsResources {
 		a.stopRollout(r, w)
 	}
 	picked := a.pickNextBatchTargets(r)
@@ -120,6 +120,8 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 				if !a.endTargetIfRebooting(r, i) {
 					picked = append(picked, i)
 				}
+			case a.s.mustGoBeforeLaterTargets(r, t):
+				return picked
 			default: // a shared resource has no free slot for this target
 				anyStillWaiting = true
 			}
@@ -130,6 +132,16 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 		}
 	}
 	return picked
+}
+
+// mustGoBeforeLaterTargets reports whether the rest of r waits while its target t lacks a resource slot. That is so if
+// r has batches, and t's place is no accident: r names its machines, or t's last turn in a rollout has failed.
+func (s *state) mustGoBeforeLaterTargets(r *run, t *target) bool {
+	if s.definitionOfRun(r).Batch.Size == 0 || !s.keepsOrderOfBatches() {
+		return false
+	}
+	j, _ := s.jobs.Get(r.Job)
+	return len(r.Machines) > 0 || j.hasUnfinishedReboot(t.machineName())
 }
 
 // recordCancelReasonAfterWait returns the reason to cancel a run that has waited for a shared resource, or "" if the

@@ -120,7 +120,7 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
 	}
-	if w := a.findStoppingWindow(r); w != nil {
+	if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil {
 		a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, a.stopRollout(r, w)))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)

@@ -76,6 +76,7 @@ const (
 	CodeRules8               Code = 51
 	CodeRules9               Code = 52
 	CodeSetVoters            Code = 53
+	CodeRules10              Code = 54
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -168,6 +169,7 @@ var commandFactories = [...]func() Command{
 	CodeRules8:               newCommand[Rules8],
 	CodeRules9:               newCommand[Rules9],
 	CodeSetVoters:            newCommand[SetVoters],
+	CodeRules10:              newCommand[Rules10],
 }
 
 // newCommand returns an empty command of type *C.

@@ -146,6 +146,7 @@ func goldenCommands() []Command {
 		&Rules8{},
 		&Rules9{},
 		&SetVoters{Count: 3},
+		&Rules10{},
 	}
 }
 
@@ -222,8 +223,8 @@ func TestCommandRoundTrip(t *testing.T) {
 func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
 	validInAnyTerm := strings.Fields(`BeginEpoch CancelPlannedStart Checkpoint CompactOutput InitCluster Kill LiftWindow
 		MarkKnown PutDefinitions PutToken RefuseLock Report Restore RestorePart Retain RevokeToken Rules1 Rules2 Rules3
-		Rules4 Rules5 Rules6 Rules7 Rules8 Rules9 RunCommand SetNode SetUnreachedGateways SetWindow SetWindows
-		StartRun StartTarget`)
+		Rules4 Rules5 Rules6 Rules7 Rules8 Rules9 Rules10 RunCommand SetNode SetUnreachedGateways SetWindow
+		SetWindows StartRun StartTarget`)
 	a := &applier{env: &Envelope{Term: 1}, term: 2}
 
 	for _, c := range goldenCommands() {

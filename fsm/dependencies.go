@@ -44,7 +44,7 @@ func (a *applier) startJobsAfterSuccess(r *run) {
 		if ready := a.s.recordDependencySuccess(j, r.Job); !ready {
 			continue
 		}
-		if w := a.findStoppingWindow(r); w != nil { // the maintenance came too late for r's own machines
+		if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil { // the maintenance came too late for r's own machines
 			a.skipFollowerOfRollout(j, r, w)
 		} else {
 			a.startDependentJob(j, r.ID)

@@ -124,7 +124,7 @@ func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 	t, p := r.targetAt(i), *r.rebootOf(i)
 	j, _ := a.s.jobs.Get(r.Job)
 	window := a.s.windows.activeForMachine(p.Machine, a.env.Millis)
-	stop := a.findStoppingWindow(r)
+	stop := a.s.findStoppingWindow(r, a.env.Millis)
 	switch {
 	case t.hasFlag(flagTwoHosts):
 		a.endTarget(r, i, notRebootedResult("two hosts use this machine's name"))

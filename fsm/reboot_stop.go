@@ -6,12 +6,12 @@ import "github.com/syscollective/saltpeter"
 // further command or reboot gets one. The run then fails, so that a rerun on the failed machines continues it.
 
 // findStoppingWindow returns the maintenance that covers r's job. It returns nil unless r is a rollout.
-func (a *applier) findStoppingWindow(r *run) *saltpeter.Window {
-	if a.s.definitionOfRun(r).Reboot == nil || !a.s.stopsRolloutsForMaintenance() {
+func (s *state) findStoppingWindow(r *run, nowMillis int64) *saltpeter.Window {
+	if s.definitionOfRun(r).Reboot == nil || !s.stopsRolloutsForMaintenance() {
 		return nil
 	}
-	j, _ := a.s.jobs.Get(r.Job)
-	return a.s.windows.activeForJob(j.Name, j.Group, a.env.Millis)
+	j, _ := s.jobs.Get(r.Job)
+	return s.windows.activeForJob(j.Name, j.Group, nowMillis)
 }
 
 // stopRollout cancels r's further batches because of w. It returns the reason in words.
@@ -40,7 +40,7 @@ func (r *run) failedOnlyByStop() bool {
 // uncoverFailedTurn dates p before the maintenance that has stopped r, if the turn of m's machine has failed. That
 // maintenance may last for days, and is no reason to leave a machine down or half updated.
 func (a *applier) uncoverFailedTurn(p *problem, r *run, m *machineResult) {
-	w := a.findStoppingWindow(r)
+	w := a.s.findStoppingWindow(r, a.env.Millis)
 	if w == nil || m.Machine == noMachine || m.Ref.Run != r.Num {
 		return
 	}

@@ -93,36 +93,37 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 }
 
 // mayReserveResourceSlot reports whether a waiting run may reserve a free slot of a resource. The answer can be false
-// only if the run uses both per-machine and fleet-wide resources.
+// only if the run uses both per-machine and fleet-wide resources, or keeps the order of its machines.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	// Until the cluster activates Rules5, there is no such exception.
 	if !s.rulesActive(restrictsReservations) {
 		return true
 	}
 	r, _ := s.runs.Get(runNum)
-	uses := s.resourcesOf(r)
 	slotIsPerMachine := machine != fleetWide
-	usesBothKinds := slices.ContainsFunc(uses, func(resource string) bool {
+	usesBothKinds := slices.ContainsFunc(s.resourcesOf(r), func(resource string) bool {
 		limit, ok := s.revision.Settings.Resources[resource]
 		limitIsPerMachine := limit.Each
 		return ok && limitIsPerMachine != slotIsPerMachine
 	})
-	if !usesBothKinds {
-		return true
-	}
 
 	// Reserve a per-machine slot only on the machine that is launched next. The run's other machines may wait for
 	// hours.
-	nextMachine := r.firstTargetReadyToLaunch().machineName()
+	next := r.firstTargetReadyToLaunch()
 	if slotIsPerMachine {
-		return machine == nextMachine
+		return machine == next.machineName() || (!usesBothKinds && !s.mustGoBeforeLaterTargets(r, next))
 	}
 
 	// Reserve a fleet-wide slot only if the next machine can get its per-machine slots. Two runs could otherwise
 	// deadlock, because the two kinds of queue are ordered differently.
 	//
-	// hasSlotFor calls back into this function, but only for per-machine slots, so the recursion ends there.
-	perMachineOnly := resourceSlotBudget{s: s, run: r, resources: uses, fleetSlots: unlimitedSlots}
+	// hasPerMachineSlots calls back into this function, but only for per-machine slots, so the recursion ends there.
+	return !usesBothKinds || s.hasPerMachineSlots(r, next.machineName())
+}
+
+// hasPerMachineSlots reports whether r can get a slot of each of its per-machine resources on the machine.
+func (s *state) hasPerMachineSlots(r *run, machine string) bool {
+	perMachineOnly := resourceSlotBudget{s: s, run: r, resources: s.resourcesOf(r), fleetSlots: unlimitedSlots}
 	const numPicked = 0
-	return perMachineOnly.hasSlotFor(nextMachine, numPicked)
+	return perMachineOnly.hasSlotFor(machine, numPicked)
 }

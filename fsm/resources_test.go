@@ -125,9 +125,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 					j.Uses = append(j.Uses, name)
 				}
 			}
-			if ld.rnd.IntN(3) == 0 {
-				j.Batch.Size = 2
-			}
+			j.Batch.Size = ld.rnd.IntN(3)
 			if ld.rnd.IntN(4) == 0 {
 				j.Splay = time.Minute
 			}
@@ -143,9 +141,14 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 					machines = append(machines, fmt.Sprint("m", i))
 				}
 			}
-			mustAccept(t, ld.applyAsLeader(&SetTargets{
-				Run: ld.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines,
-			}))
+			if ld.rnd.IntN(2) == 0 {
+				ld.resolveTo(ld.claim(j.Name, t0+1).Run, machines...)
+				continue
+			}
+			// Runs on named machines have conflicting orders.
+			ld.rnd.Shuffle(len(machines), func(a, b int) { machines[a], machines[b] = machines[b], machines[a] })
+			request := saltpeter.StartRequest{Job: j.Name, Key: j.Name, Machines: machines}
+			ld.resolveTo(ld.apply(&StartRun{Request: request}).(RunStarted).Run, machines...)
 		}
 
 		for steps := 0; ld.store.state.unfinished.Len() > 0; steps++ {

@@ -56,13 +56,18 @@ type Rules8 struct{}
 // Rules9 is the command that activates version 9 of the rules. Each change has a method at the end of this file.
 type Rules9 struct{}
 
+// Rules10 is the command that activates version 10 of the rules. Each change has a method at the end of this file.
+type Rules10 struct{}
+
 // AllRules returns the commands that activate each version of the rules, from Rules1 to the newest.
 func AllRules() []Command {
-	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}, &Rules8{}, &Rules9{}}
+	return []Command{
+		&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}, &Rules8{}, &Rules9{}, &Rules10{},
+	}
 }
 
 // NewestRules returns the command that activates the newest version of the rules.
-func NewestRules() Command { return &Rules9{} }
+func NewestRules() Command { return &Rules10{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
 // The argument is the code from the `since` struct tag on the feature's field.
@@ -102,6 +107,9 @@ func (*Rules8) Code() Code { return CodeRules8 }
 // Code implements [Command].
 func (*Rules9) Code() Code { return CodeRules9 }
 
+// Code implements [Command].
+func (*Rules10) Code() Code { return CodeRules10 }
+
 // The commands have little or nothing to do when they are applied. Store.applyCommand records the highest code of all
 // commands, and that alone activates the rules.
 
@@ -122,6 +130,11 @@ func (c *Rules7) apply(a *applier) any {
 	for _, failed := range c.FailedStates {
 		a.s.addMissingSaltStates(failed)
 	}
+	return Done{}
+}
+
+func (*Rules10) apply(a *applier) any {
+	a.wakeAllWaitingRuns() // runs that keep their order reserve fewer slots from now on
 	return Done{}
 }
 
@@ -250,3 +263,6 @@ func (s *state) recordsSkipsOfRecovery() bool { return s.rulesActive(CodeRules8)
 
 // distinguishesHistories reports whether a restore or recovery records where its history began, and gets an ID.
 func (s *state) distinguishesHistories() bool { return s.rulesActive(CodeRules9) }
+
+// keepsOrderOfBatches reports whether a run with batches waits for a named machine that lacks a resource slot.
+func (s *state) keepsOrderOfBatches() bool { return s.rulesActive(CodeRules10) }

@@ -106,9 +106,14 @@ func (a *applier) checkOverlap(j *job, def *saltpeter.Job, machines []string, ig
 
 // stopRunOfAbsentJob cancels the further batches of r if its job was removed or has gone into shadow mode.
 func (a *applier) stopRunOfAbsentJob(r *run) {
-	noWindow := func(*saltpeter.Window) bool { return false }
-	reason := a.s.describeObstacles(a.s.findObstacles(a.s.mutableJob(r.Job), r.Cause, noWindow))
-	if reason != "" {
+	if reason := a.s.describeAbsentJob(r); reason != "" {
 		a.cancelTargetsNotLaunched(r, reason)
 	}
+}
+
+// describeAbsentJob says that r's job was removed or has gone into shadow mode. Otherwise it returns "".
+func (s *state) describeAbsentJob(r *run) string {
+	j, _ := s.jobs.Get(r.Job)
+	noWindow := func(*saltpeter.Window) bool { return false }
+	return s.describeObstacles(s.findObstacles(j, r.Cause, noWindow))
 }

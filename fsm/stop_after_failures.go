@@ -12,18 +12,23 @@ import (
 // enforceStopAfterFailures checks whether the run has reached the job's stop_after_failures limit. If so, it cancels
 // the run on all machines that are still waiting to start.
 func (a *applier) enforceStopAfterFailures(r *run) {
-	def := a.s.definitionOfRun(r)
+	if reason := a.s.describeReachedFailureLimit(r); reason != "" {
+		a.cancelTargetsNotLaunched(r, reason)
+	}
+}
+
+// describeReachedFailureLimit returns why r stops, or "" if it is below its stop_after_failures limit.
+func (s *state) describeReachedFailureLimit(r *run) string {
+	def := s.definitionOfRun(r)
 	failed, total := r.failedAndTotalMachines(def)
 	if def.Reboot != nil {
-		failed += a.s.countMachinesLeftDown(r)
+		failed += s.countMachinesLeftDown(r)
 	}
 	if !def.StopAfter.Reached(failed, total) {
-		return
+		return ""
 	}
-
-	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
+	return fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
 		failed, total, def.StopAfter)
-	a.cancelTargetsNotLaunched(r, reason)
 }
 
 // cancelTargetsNotLaunched ends the targets of r that still wait for their batch.

@@ -92,12 +92,35 @@ func (v *View) FindsPlace(num uint64) bool {
 
 	// No target before launchCursor is waiting, and the targets whose delay is over come first.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
-		t := r.targetAt(i)
-		if t.State == saltpeter.Waiting && slots.hasSlotFor(t.machineName(), numPicked) {
+		switch t := r.targetAt(i); {
+		case t.State != saltpeter.Waiting:
+		case slots.hasSlotFor(t.machineName(), numPicked):
 			return true
+		case v.s.mustGoBeforeLaterTargets(r, t):
+			return false
 		}
 	}
 	return false
+}
+
+// NextLaunchEndsTargets reports whether a run should stop waiting for a slot, because launching its next batch at
+// nowMillis would end the machine that it waits for.
+func (v *View) NextLaunchEndsTargets(num uint64, nowMillis int64) bool {
+	s := v.s
+	r, ok := s.runs.Get(num)
+	if !ok || !s.isWaitingForSlot(r) {
+		return false
+	}
+	next := r.firstTargetReadyToLaunch()
+	delaysOthers := s.mustGoBeforeLaterTargets(r, next) && !s.hasPerMachineSlots(r, next.machineName())
+	if delaysOthers && s.windows.activeForMachine(next.machineName(), nowMillis) != nil {
+		return true
+	}
+	if len(r.Batches) == 0 {
+		return false
+	}
+	return s.describeReachedFailureLimit(r) != "" || s.describeAbsentJob(r) != "" ||
+		s.findStoppingWindow(r, nowMillis) != nil
 }
 
 // maxReportedAhead caps the count of runs that are ahead of a waiting run in a resource queue. The count is used to

@@ -175,6 +175,8 @@ func (modelView) Held(uint64) *saltpeter.Run { return nil }
 func (modelView) UsesOf(uint64) []string     { return nil }
 func (modelView) FindsPlace(uint64) bool     { return true }
 
+func (modelView) NextLaunchEndsTargets(uint64, int64) bool { return false }
+
 func (v modelView) StartBy(num uint64) (int64, string) {
 	run, ok := v.Run(num)
 	if !ok {

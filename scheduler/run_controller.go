@@ -153,10 +153,12 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 func (r *runController) advanceBatches(
 	ctx context.Context, view View, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
-	// A job can use limited resources. Each of its machines then needs a free slot in order to start. hasFreeSlot
-	// is false unless a machine is waiting for a slot and can get one now.
+	// A job can use limited resources. Each of its machines then needs a free slot in order to start. isWaitOver
+	// is false unless a machine is waiting for a slot, and can get one now or no longer needs one.
 	usesResources := func() bool { return len(view.UsesOf(r.num)) > 0 }
-	hasFreeSlot := func() bool { return view.FindsPlace(r.num) }
+	isWaitOver := func() bool {
+		return view.FindsPlace(r.num) || view.NextLaunchEndsTargets(r.num, r.leader.options.Wall().UnixMilli())
+	}
 
 	counts := &run.Counts
 	switch {
@@ -168,7 +170,7 @@ func (r *runController) advanceBatches(
 		// The run staggers its starts. Each machine is launched when its own delay has passed.
 		r.publisher.stop()
 		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
-		if splayDue || hasFreeSlot() {
+		if splayDue || isWaitOver() {
 			return r.launchNextBatch(ctx, run, job)
 		}
 		return stepIdle, nil
@@ -177,14 +179,14 @@ func (r *runController) advanceBatches(
 		// The current batch is running. More machines can start only if they were waiting for a slot.
 		r.publisher.stop() // every wrapper of the batch has connected
 		r.adoptWrapperlessLaunch(ctx, run, job)
-		if usesResources() && hasFreeSlot() {
+		if usesResources() && isWaitOver() {
 			return r.launchNextBatch(ctx, run, job)
 		}
 		return stepIdle, nil
 
 	case counts[saltpeter.Waiting] > 0:
 		// Nothing is running, and machines are waiting for their turn.
-		if usesResources() && !hasFreeSlot() {
+		if usesResources() && !isWaitOver() {
 			return stepIdle, nil
 		}
 		if r.leader.wrapperlessLauncherFor(job) != nil {

@@ -48,6 +48,9 @@ type View interface {
 	// FindsPlace reports whether a run can start on one of its waiting machines now. This requires a free slot in each
 	// shared resource that the run uses.
 	FindsPlace(run uint64) bool
+	// NextLaunchEndsTargets reports whether a run should stop waiting for a slot, because launching its next batch at
+	// nowMillis would end the machine that it waits for.
+	NextLaunchEndsTargets(run uint64, nowMillis int64) bool
 	// StartBy returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none. The
 	// reason is the text to record for machines that miss the deadline.
 	StartBy(run uint64) (millis int64, reason string)
