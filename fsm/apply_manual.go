@@ -242,10 +242,14 @@ func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartR
 	r.Parent = req.Parent
 	r.Parameters = req.Parameters
 	r.Cause = cause
+	repeatsFullRun := false
 	if r.Parent != "" {
+		parent := a.s.runs.findByID(r.Parent)
 		r.Cause = saltpeter.CauseRerun
-		a.s.inheritTriggeringRun(r, a.s.runs.findByID(r.Parent))
+		a.s.inheritTriggeringRun(r, parent)
+		repeatsFullRun = parent != nil && parent.Job == r.Job && a.s.isRequestedAsFullRun(parent)
 	}
+	r.Partial = len(r.Machines) > 0 && !repeatsFullRun && a.s.marksPartialStarts()
 	return r
 }
 

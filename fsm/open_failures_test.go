@@ -226,8 +226,9 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 		}, []string{"m2", "m3"}},
 		{"a success that the job puts up with settles all", func(j *saltpeter.Job) { j.Success = 5000 },
 			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
-		{"as many machines as the job asks for are the whole job", func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
-			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m4", "m5", "m6"}), 0, 0, 0) }, nil},
+		{"named machines count only for themselves", func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
+			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m3", "m4", "m5"}), 0, 0, 0) },
+			[]string{"m2"}},
 		{"a launch that failed is of the whole job", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run

@@ -121,10 +121,10 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	def := s.definitionOfRun(r)
 
 	// A run on named machines, such as a retry, does not block. The exception is a run on enough machines to meet the
-	// job's number_of_targets, because that run does the job's whole work.
+	// job's number_of_targets, because a new run would repeat its work elsewhere.
 	if len(r.Machines) > 0 {
-		doesWholeJob := def.NumberOfTargets > 0 && s.isRequestedAsFullRun(r)
-		if !doesWholeJob {
+		doesWholeJob := def.NumberOfTargets > 0 && s.isFullRunOfJob(r)
+		if !doesWholeJob && !meetsNumberOfTargets(def, len(r.Machines)) {
 			return false
 		}
 	}

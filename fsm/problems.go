@@ -200,7 +200,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 
 	// With number_of_targets, the job has one problem, whichever machines failed last.
 	var shared *problem
-	if a.s.definitionOfRun(last).NumberOfTargets > 0 {
+	if a.s.standsForAnyMachine(last) {
 		shared = j.takeFailuresUpTo(st.number())
 	}
 
@@ -342,7 +342,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		t := r.targetAt(i)
 		targets[t.machineName()] = t
 	}
-	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
+	picksMachines := a.s.standsForAnyMachine(r)
 	hasAllTargets := len(r.requestedMachines()) == 0 && !picksMachines
 	startedJob := st.Whole && r.Counts.Counted() > 0
 	endInMaintenance := a.s.endOfFailuresInMaintenance(j, r, targets)
@@ -389,7 +389,7 @@ func fixedIf(isFixed bool) saltpeter.ProblemEnd {
 
 // endProblemsAfterSuccess ends the problems that are over because the start st has succeeded, by the run r.
 func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
-	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
+	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0 && (st.Whole || !r.Partial) // r may be a repair
 	a.endLatenessAfterSuccess(j, st, r)
 	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
 		switch {

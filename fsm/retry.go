@@ -101,6 +101,7 @@ func (a *applier) createRetryRun(
 	retry.Actor = a.env.Actor
 	retry.Origin = a.env.Origin
 	retry.Parameters = failed.Parameters
+	retry.Partial = failed.Partial
 	a.s.inheritTriggeringRun(retry, failed)
 	retry.Attempt = &saltpeter.Attempt{
 		Number: failed.Attempt.Number + 1,

@@ -266,3 +266,6 @@ func (s *state) distinguishesHistories() bool { return s.rulesActive(CodeRules9)
 
 // keepsOrderOfBatches reports whether a run with batches waits for a named machine that lacks a resource slot.
 func (s *state) keepsOrderOfBatches() bool { return s.rulesActive(CodeRules10) }
+
+// marksPartialStarts reports whether a start on named machines is partial even if it meets number_of_targets.
+func (s *state) marksPartialStarts() bool { return s.rulesActive(CodeRules10) }

@@ -52,6 +52,9 @@ type run struct {
 	// UnreachableAfterFailure counts the unreachable machines of a finished retry on which the command had failed
 	// before. Being off doesn't excuse that failure, so the job's "unreachable" threshold doesn't cover them.
 	UnreachableAfterFailure int `cbor:"55,keyasint,omitempty"`
+	// Partial is true if a user named the machines of the run's start, and not to repeat a full run. The results then
+	// count for those machines alone, whatever number_of_targets says. It is always false before Rules10.
+	Partial bool `cbor:"57,keyasint,omitempty"`
 
 	// pages holds the targets, unless packed does.
 	pages []*targetPage

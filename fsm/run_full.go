@@ -10,8 +10,11 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	if onAllMachines || firstAttemptOnAllMachines {
 		return true
 	}
+	if r.Partial {
+		return false
+	}
 
-	// A job with number_of_targets needs only that many machines, so a run on enough named machines is a full run too.
+	// A job with number_of_targets needs only that many machines, so a rerun on enough of them is a full run too.
 	machineCount := len(r.Machines)
 	// Clusters that haven't activated Rules5 count all named machines, even skipped ones.
 	if s.rulesActive(findsFullRunsByTargets) {
@@ -25,7 +28,12 @@ func (s *state) isFullRunOfJob(r *run) bool {
 // isRequestedAsFullRun reports whether enough machines were requested for r to count as a complete run of its job.
 // Unlike isFullRunOfJob, it counts a requested machine even if that machine was unavailable.
 func (s *state) isRequestedAsFullRun(r *run) bool {
-	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionOfRun(r), len(r.Machines))
+	return s.isFullRunOfJob(r) || (!r.Partial && meetsNumberOfTargets(s.definitionOfRun(r), len(r.Machines)))
+}
+
+// standsForAnyMachine reports whether r's results replace the job's earlier ones, whichever machines had those.
+func (s *state) standsForAnyMachine(r *run) bool {
+	return s.definitionOfRun(r).NumberOfTargets > 0 && !r.Partial
 }
 
 // meetsNumberOfTargets reports whether the job sets number_of_targets, and machineCount is at least that number.

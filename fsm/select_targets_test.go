@@ -151,7 +151,7 @@ func TestRetryIsKeptUntilManualRunHasTargets(t *testing.T) {
 	})
 }
 
-func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
+func TestRerunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 	tests := []struct {
 		name                        string
 		named, matched, wantFailing []string
@@ -167,7 +167,7 @@ func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 			h := newHarness(t)
 			failed := h.failSubsetJob(1, 1)
 			h.startMaintenance("paused")
-			request := saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.named}
+			request := saltpeter.StartRequest{Job: "j", Key: "k", Parent: h.run(failed).ID, Machines: test.named}
 			manual := h.apply(&StartRun{Request: request}).(RunStarted).Run
 			if h.retryNow(failed) != 0 {
 				t.Fatal("the retry started before the manual run had its targets")

@@ -147,7 +147,7 @@ func (j *jobChecker) mayEndAt(s *start, r result) instant {
 // job"
 func (j *jobChecker) mayEndForGoodAt(s *start, r result) instant {
 	end := never
-	// docs/notifications.md: "With number_of_targets, all failures count as one problem."
+	// docs/notifications.md: "With number_of_targets, the failures of all full starts count as one problem."
 	picksMachines := s.first().keys.numberOfTargets > 0
 	isAnyMachine := picksMachines || r.machine == wholeJob
 	for _, other := range j.starts[s.index:] {

@@ -88,6 +88,7 @@ type start struct {
 	afterRun      string // the value of SP_AFTER
 	named         []string
 	hasParameters bool
+	hasOlderRules bool
 	due           instant
 	attempts      []*attempt
 }
@@ -174,12 +175,11 @@ func (s *start) needsDefaults() bool {
 	return !s.hasParameters && s.cause != "manual" && s.cause != "rerun"
 }
 
-// mayBeFull also accepts a start that names as many machines as the job needs.
-// docs/concepts.md: "A full start runs the job on all of its machines. spctl start backup -m db-1 is not a full start,
-// unless the job has number_of_targets: 1."
+// mayBeFull also accepts a rerun on as many machines as the job needs. Older rules accept any start on that many.
+// docs/concepts.md: "A full start runs the job on all of its machines. spctl start backup -m db-1 is not a full start."
 func (s *start) mayBeFull() bool {
 	keys := &s.first().keys
-	if keys.numberOfTargets > 0 && len(s.named) >= keys.numberOfTargets {
+	if keys.numberOfTargets > 0 && len(s.named) >= keys.numberOfTargets && (s.cause != "manual" || s.hasOlderRules) {
 		return true
 	}
 	isLeftOut := func(machine string) bool { return !slices.Contains(s.named, machine) }

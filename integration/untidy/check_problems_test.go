@@ -54,7 +54,8 @@ func (j *jobChecker) failures() (problems []*problem) {
 				wasSpared:    j.wasEverSpared(r.machine),
 				isReportable: j.isPastNotifyAfter(s, r.machine, decided),
 			}
-			// docs/notifications.md: "With number_of_targets, all failures count as one problem."
+			// docs/notifications.md: "With number_of_targets, the failures of all full starts count as one
+			// problem."
 			if s.first().keys.numberOfTargets > 0 {
 				p.machine = wholeJob
 			}

@@ -413,6 +413,7 @@ func (w *world) addRun(stored *saltpeter.Run) {
 		r.start = &start{
 			index: len(job.starts), cause: stored.Cause, afterRun: stored.Variables()["SP_AFTER"],
 			named: stored.Machines, hasParameters: stored.Parameters["VERSION"] == "beta", due: w.now,
+			hasOlderRules: !w.store.View().RulesActive(fsm.CodeRules10),
 		}
 		if stored.Tick != 0 {
 			r.start.due = time.Unix(stored.Tick, 0).Sub(origin)
