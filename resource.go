@@ -35,4 +35,5 @@ type ResourceUse struct {
 type SlotUsage struct {
 	Run, Job string
 	Machines int
+	Lost     int // how many of the machines are lost
 }

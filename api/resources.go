@@ -19,4 +19,6 @@ type PlacesOf struct {
 	Run      string `json:"run"`
 	Job      string `json:"job"`
 	Machines int    `json:"machines"`
+	// Lost is how many of those machines are lost, and keep their slots because the command may still be running.
+	Lost int `json:"lost,omitempty"`
 }

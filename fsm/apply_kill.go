@@ -175,6 +175,7 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 				r.mutableTarget(i).Text = killedByPrefix + actor
 			}
 			r.mutableTarget(i).Flags |= flagKilling
+			a.updateLostHolder(r, i)
 			a.changed.Kills = append(a.changed.Kills, r.targetRef(i))
 			result.Pending++
 		}

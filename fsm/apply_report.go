@@ -166,6 +166,7 @@ func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 		}
 		const reconnected = true
 		a.setReconnected(r, t, reconnected)
+		a.updateLostHolder(r, i)
 	}
 }
 

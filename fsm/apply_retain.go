@@ -48,6 +48,11 @@ func (c *Retain) apply(a *applier) any {
 	}
 	s.endDeletionDelayIfDue(now) // a lowered history limit takes effect after a delay
 	a.pruneExpiredRecords(now)
+	if !c.Doubt {
+		for _, ref := range s.findExpiredLostHolders(a.env.Millis) {
+			a.updateLostHolder(s.mutableRun(ref.Run), ref.Target)
+		}
+	}
 	feedLimit := c.Feed // how many bytes of events fit on the disks, or 0 to leave the limit unchanged
 	if feedLimit > 0 && s.rulesActive(fitsHistoryToDisks) {
 		a.effects.trimFeed(feedLimit)
@@ -149,7 +154,7 @@ func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 // history.
 //
 // Normally a command is due only every ten minutes (maxRetentionClockStepMillis), to avoid needless log entries. It is
-// due at once if the history exceeds a cluster-wide size limit.
+// due at once if the history exceeds a cluster-wide size limit, or if a lost machine must give up its resource slots.
 func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	hasWorkLeft := s.LastRetain.Retained.More
@@ -162,6 +167,10 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	hasOverfullJobs := s.overfullJobs.Len() > 0
 	if clockSuspect := proposal.Doubt; clockSuspect {
 		return hasOverfullJobs
+	}
+
+	if len(s.findExpiredLostHolders(nowMillis)) > 0 {
+		return true
 	}
 
 	// A lowered history limit takes effect after a delay.

@@ -153,6 +153,7 @@ func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.Target
 		// A lost machine had reconnected, and is now silent again.
 		const reconnected = false
 		a.setReconnected(r, r.mutableTarget(end.Target), reconnected)
+		a.updateLostHolder(r, end.Target)
 	}
 }
 

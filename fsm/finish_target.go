@@ -40,6 +40,7 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	}
 	a.setExitCodeAndResultFlags(r, t, result)
 	a.forgetReboot(r, i)
+	a.updateLostHolder(r, i)
 	a.s.updateFailuresFromTarget(r, t)
 	a.emitEventIfTargetEnded(r, i)
 }
@@ -57,6 +58,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	t.Flags |= flagReplaced
 	const stillRunning = false
 	a.setReconnected(r, t, stillRunning)
+	a.updateLostHolder(r, i)
 	if t.State == saltpeter.OK && !a.s.usesStarts() {
 		a.s.clearMachineFailure(r.Job, t.machineName(), r.Num)
 	}

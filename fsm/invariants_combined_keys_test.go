@@ -51,7 +51,7 @@ func checkLaunchedTarget(t testingT, s *state, r *run, machine string, env Envel
 			for i := range other.numTargets() {
 				o := other.targetAt(i)
 				shares := slices.Contains(s.resourcesOf(other), name) && (!limit.Each || o.machine.Value() == machine)
-				holders += boolToInt(shares && o.holdsResourceSlots())
+				holders += boolToInt(shares && (o.holdsResourceSlots() || slices.Contains(other.LostHolders, i)))
 			}
 		}
 		if limited && holders > limit.Most {

@@ -36,6 +36,7 @@ func derivedFields(s *state) map[string]any {
 		"activeLimits":    s.activeLimits,
 		"dependents":      s.dependents,
 		"unfinished":      s.unfinished.Keys(),
+		"lostHolderRuns":  s.lostHolderRuns.Keys(),
 		"reconnectedRuns": s.reconnectedRuns.Keys(),
 		"activeRuns":      s.activeRuns.Items(),
 		"assumedRuns":     s.assumedRuns.Items(),

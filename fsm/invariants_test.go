@@ -76,6 +76,15 @@ func checkConsistent(t testingT, s *state) {
 			t.Fatalf("run %d in state %s with %d assumed outcomes: in assumedRuns = %t, want the opposite",
 				r.Num, r.State, r.assumedCount, found)
 		}
+		if _, indexed := s.lostHolderRuns.Get(r.Num); indexed != (len(r.LostHolders) > 0) {
+			t.Fatalf("run %d with lost holders %v: in lostHolderRuns = %t", r.Num, r.LostHolders, indexed)
+		}
+		for _, i := range r.LostHolders {
+			tgt := r.targetAt(i)
+			if tgt.State != saltpeter.Lost || tgt.nonce == nil || tgt.hasFlag(flagReconnected|flagKilling) {
+				t.Fatalf("target %d of run %d holds slots as a lost machine: %+v", i, r.Num, tgt)
+			}
+		}
 		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
 			t.Fatalf("run %d with %d reconnected machines: in reconnectedRuns = %t, want the opposite",
 				r.Num, r.Backs, indexed)

@@ -42,14 +42,18 @@ func (s *state) eachLostCommand(j *job, st *start, nowMillis int64, yield func(*
 		if !ok {
 			continue
 		}
-		t := r.targetAt(m.Ref.Target)
-		ranWith := s.definitionOfRun(r)
-		latestEndMillis := t.GrantedMillis + (ranWith.Timeout + ranWith.KillGrace).Milliseconds() + r.LostAfterMillis
-		hasTimedOut := ranWith.Timeout > 0 && nowMillis >= latestEndMillis
-		if t.commandMayBeRunning() && !t.hasFlag(flagKilling) && !hasTimedOut {
+		if t := r.targetAt(m.Ref.Target); s.mayStillRun(r, t, nowMillis) {
 			yield(r, t)
 		}
 	}
+}
+
+// mayStillRun reports whether the command of r's lost target t has no result, no kill, and time left at nowMillis.
+func (s *state) mayStillRun(r *run, t *target, nowMillis int64) bool {
+	def := s.definitionOfRun(r)
+	latestEndMillis := t.GrantedMillis + (def.Timeout + def.KillGrace).Milliseconds() + r.LostAfterMillis
+	hasTimedOut := def.Timeout > 0 && nowMillis >= latestEndMillis
+	return t.commandMayBeRunning() && !t.hasFlag(flagKilling) && !hasTimedOut
 }
 
 // findLostBlocker returns the lost command that blocks a new start of j on the given machines, or the zero value. An

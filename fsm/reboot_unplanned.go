@@ -16,15 +16,19 @@ func (v *View) EndsRestarted() bool { return v.s.rulesActive(endsCommandsAtReboo
 
 // Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
 // machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
-// milliseconds, are included.
+// milliseconds, are included. Before them, it yields every run in which a lost machine holds resource slots.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
+	for _, num := range v.s.lostHolderRuns.Keys() {
+		if r, ok := v.Run(num); ok && !yield(r) {
+			return
+		}
+	}
+
 	// assumedRuns is sorted by end time, and each key's id is a run number.
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
+		_, wasYielded := v.s.lostHolderRuns.Get(key.id)
 		r, ok := v.Run(key.id)
-		if !ok {
-			return true
-		}
-		return yield(r)
+		return wasYielded || !ok || yield(r)
 	})
 }
 

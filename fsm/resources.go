@@ -7,8 +7,9 @@ import (
 )
 
 // A job can use resources, each of which has a limited number of slots, either fleet-wide or per machine. A target
-// holds one slot of each of its job's resources from its launch until its result. This file counts the slots in use. A
-// target that finds no free slot waits in a queue (see resource_queue.go).
+// holds one slot of each of its job's resources from its launch until its result, even if it is lost meanwhile (see
+// resource_lost.go). This file counts the slots in use. A target that finds no free slot waits in a queue (see
+// resource_queue.go).
 //
 // The counts and the queues are derived from the runs and the settings, so snapshots don't store them.
 
@@ -43,7 +44,7 @@ func (s *state) isPerMachineResource(resource string) bool {
 }
 
 // holdsResourceSlots reports whether the target occupies resource slots, because its command may be running or about to
-// start.
+// start. It doesn't cover run.LostHolders.
 func (t *target) holdsResourceSlots() bool {
 	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started ||
 		t.hasFlag(flagReconnected)
@@ -53,7 +54,7 @@ func (t *target) holdsResourceSlots() bool {
 func (r *run) numTargetsHoldingSlots() int {
 	inProgress := r.Counts[saltpeter.Launched] + r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
 	reconnected := r.Backs // lost machines that came back with the command still running
-	return int(inProgress) + reconnected
+	return int(inProgress) + reconnected + len(r.LostHolders)
 }
 
 // resourcesOf returns the names of the resources that r uses. It is cheap if the settings define no resources.
@@ -97,6 +98,9 @@ func (s *state) rebuildResourceUsage() {
 					s.addSlotsInUse(r, t, +1)
 				}
 			}
+			for _, i := range r.LostHolders {
+				s.addSlotsInUse(r, r.targetAt(i), +1)
+			}
 		}
 
 		// The new queues are empty, so forget r's place in the old ones.
@@ -108,15 +112,15 @@ func (s *state) rebuildResourceUsage() {
 }
 
 // runsThatMayUseSlots returns the numbers of all runs that might be holding or waiting for resource slots. Unfinished
-// runs come first. A finished run is included only if one of its machines was lost and has reconnected.
+// runs come first. A finished run is included only if one of its machines was lost and still holds slots.
 func (s *state) runsThatMayUseSlots() []uint64 {
 	nums := s.unfinishedRunNumbers()
-	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
+	withLost := slices.Concat(s.reconnectedRuns.Keys(), s.lostHolderRuns.Keys())
+	for _, num := range slices.Compact(slices.Sorted(slices.Values(withLost))) {
 		if _, isUnfinished := s.unfinished.Get(num); !isUnfinished {
 			nums = append(nums, num)
 		}
-		return true
-	})
+	}
 	return nums
 }
 

@@ -101,9 +101,9 @@ func (ld *fakeLeader) advanceTarget() {
 			Run:  ref.Run,
 			Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}},
 		})
-	} else {
-		ld.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
+		return // it holds its slots until it reports
 	}
+	ld.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
 	ld.inFlight = slices.Delete(ld.inFlight, i, i+1)
 }
 
@@ -151,7 +151,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			ld.resolveTo(ld.apply(&StartRun{Request: request}).(RunStarted).Run, machines...)
 		}
 
-		for steps := 0; ld.store.state.unfinished.Len() > 0; steps++ {
+		for steps := 0; ld.store.state.unfinished.Len()+len(ld.inFlight) > 0; steps++ {
 			if len(ld.changedRuns)+len(ld.inFlight) == 0 || ld.rnd.IntN(10) == 0 {
 				ld.awaitSplay()
 			}

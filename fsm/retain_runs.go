@@ -219,8 +219,7 @@ func (rt *retentionRound) mustKeepRun(r *run) bool {
 	// rewound to before r, only r keeps the job from running twice for that time.
 	j, ok := rt.s.jobs.Get(r.Job)
 	isAheadOfSchedule := ok && r.Tick > j.HighWaterMark
-	hasReconnectedMachine := r.Backs > 0 // it was assumed lost, but is still running the command
-	return !r.State.Final() || hasReconnectedMachine || r.awaitsRetry() || isAheadOfSchedule
+	return !r.isFullyFinished() || r.awaitsRetry() || isAheadOfSchedule
 }
 
 // dropAndCountRun deletes a run and updates the counts in rt.result. It returns false once the round has reached its

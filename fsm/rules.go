@@ -269,3 +269,6 @@ func (s *state) keepsOrderOfBatches() bool { return s.rulesActive(CodeRules10) }
 
 // marksPartialStarts reports whether a start on named machines is partial even if it meets number_of_targets.
 func (s *state) marksPartialStarts() bool { return s.rulesActive(CodeRules10) }
+
+// keepsSlotsOfLostMachines reports whether a lost machine holds its resource slots while its command may be running.
+func (s *state) keepsSlotsOfLostMachines() bool { return s.rulesActive(CodeRules10) }

@@ -55,6 +55,8 @@ type run struct {
 	// Partial is true if a user named the machines of the run's start, and not to repeat a full run. The results then
 	// count for those machines alone, whatever number_of_targets says. It is always false before Rules10.
 	Partial bool `cbor:"57,keyasint,omitempty"`
+	// LostHolders lists the lost targets that hold resource slots, sorted. It is never modified in place.
+	LostHolders []uint32 `cbor:"58,keyasint,omitempty"`
 
 	// pages holds the targets, unless packed does.
 	pages []*targetPage

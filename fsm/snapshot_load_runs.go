@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"unique"
 
 	"github.com/syscollective/saltpeter"
@@ -88,6 +89,9 @@ func (l *snapshotLoader) finishCurrentRun() error {
 			}
 		}
 	}
+	if slices.ContainsFunc(r.LostHolders, func(i uint32) bool { return i >= r.numTargets() }) {
+		return fmt.Errorf("run %d lacks a lost target that holds slots", r.Num)
+	}
 	for _, p := range r.Reboots {
 		if p == nil || p.Target >= r.numTargets() || r.targetAt(p.Target).nonce == nil {
 			return fmt.Errorf("run %d has a reboot without a grant", r.Num)
@@ -155,6 +159,9 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	}
 	if r.Backs > 0 { // Backs counts the lost machines that came back
 		s.reconnectedRuns.Set(r.Num, struct{}{})
+	}
+	if len(r.LostHolders) > 0 {
+		s.lostHolderRuns.Set(r.Num, struct{}{})
 	}
 	if r.isActive() {
 		s.updateActiveRunIndex(r)

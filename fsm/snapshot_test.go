@@ -463,6 +463,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.mutableJob("b").LastSuccessMillis = 1
 	h.store.state.mutableJob("b").LastDurationMillis = 1
 	h.store.state.mutableRun(4).OutputNotRestored = true
+	h.store.state.mutableRun(4).Partial = true
+	h.store.state.mutableRun(4).LostHolders = []uint32{0}
 	h.store.state.mutableJob("a").lastSkip.BlockingRun = "a_1"
 	h.store.state.mutableRun(4).PlannedMillis = 1
 	h.store.state.mutableRun(4).PlannedFor = 1

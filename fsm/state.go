@@ -35,6 +35,7 @@ type state struct {
 	runs            runHistory
 	unfinished      orderedMap[uint64, struct{}]       // the numbers of the unfinished runs
 	reconnectedRuns orderedMap[uint64, struct{}]       // runs with a lost machine that came back
+	lostHolderRuns  orderedMap[uint64, struct{}]       // runs with a lost machine that holds resource slots
 	activeRuns      orderedSet[jobRunKey]              // unfinished and reconnected runs, by job
 	assumedRuns     orderedSet[timeKey[uint64]]        // finished runs with an assumed result, by end time
 	retriesByTime   orderedSet[timeKey[uint64]]        // runs that await a retry, by due time
@@ -292,6 +293,7 @@ func newState(p runPackingConfig) *state {
 		runs:            newRunHistory(p),
 		unfinished:      newOrderedMap[uint64, struct{}](),
 		reconnectedRuns: newOrderedMap[uint64, struct{}](),
+		lostHolderRuns:  newOrderedMap[uint64, struct{}](),
 		assumedRuns:     newTimeIndex[uint64](),
 		retriesByTime:   newTimeIndex[uint64](),
 		retriesByJob:    newJobRunIndex(),
@@ -324,6 +326,7 @@ func (s *state) immutableCopy() *state {
 	c.unfinished = copyMap(s.unfinished)
 	c.overfullJobs = copyMap(s.overfullJobs)
 	c.reconnectedRuns = copyMap(s.reconnectedRuns)
+	c.lostHolderRuns = copyMap(s.lostHolderRuns)
 	c.retriesByTime = copySet(s.retriesByTime)
 	c.activeRuns = copySet(s.activeRuns)
 	c.retriesByJob = copySet(s.retriesByJob)

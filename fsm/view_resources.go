@@ -52,7 +52,8 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	}
 	if n := r.numTargetsHoldingSlots(); n > 0 {
 		use.Used += n
-		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
+		holder := saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n, Lost: len(r.LostHolders)}
+		use.Holders = append(use.Holders, holder)
 	}
 
 	if n := r.numTargetsWaitingPastSplayDelay(); n > 0 {
@@ -166,6 +167,9 @@ func (s *state) describeResourceWait(r *run, resource string) string {
 	machine := s.machineOfResourceQueue(r, resource)
 	if ahead := s.countReservationsAhead(r, resource, machine, maxReportedAhead); ahead > 0 {
 		text += " (" + units.FormatOrdinal(ahead+1) + " in line)"
+	}
+	if holder := s.describeLostHolder(resource, machine); holder != "" {
+		text += " (" + holder + ")"
 	}
 	return text
 }

@@ -55,7 +55,8 @@ type View interface {
 	// reason is the text to record for machines that miss the deadline.
 	StartBy(run uint64) (millis int64, reason string)
 	// Doubtful yields the finished runs in which the leader had to assume a result, because a machine never reported
-	// one. It covers only runs that ended after the given time, in Unix milliseconds.
+	// one. It covers the runs that ended after the given time, in Unix milliseconds, and any run in which such a
+	// machine holds resource slots.
 	Doubtful(sinceMillis int64, yield func(*saltpeter.Run) bool)
 	// EndsRestarted reports whether the leader may mark a command as ended when the command's machine has rebooted. It
 	// returns false until every node runs a version with this feature.

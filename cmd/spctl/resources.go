@@ -38,7 +38,12 @@ func (c *cli) showResources(all []api.ResourceUse) {
 			t.addRow(r.Name, used, "-", "-", "-")
 		}
 		for _, p := range r.Holders {
-			t.addRow(r.Name, used, p.Run, p.Machines, cell{"running", blue})
+			if p.Machines > p.Lost {
+				t.addRow(r.Name, used, p.Run, p.Machines-p.Lost, cell{"running", blue})
+			}
+			if p.Lost > 0 {
+				t.addRow(r.Name, used, p.Run, p.Lost, cell{"lost", red})
+			}
 		}
 		for _, p := range r.Waiting {
 			t.addRow(r.Name, used, p.Run, p.Machines, cell{"waiting", yellow})

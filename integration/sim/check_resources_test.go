@@ -20,9 +20,7 @@ type resource struct {
 func (j testJob) usesResource(name string) bool { return name == "*" || slices.Contains(j.uses, name) }
 
 // checkResourceLimits checks that no more commands run at once than a resource has slots.
-// docs/jobs.md: "If a machine stops answering, its slots are freed. Its command may still be running, so the limit can
-// then be exceeded."
-func (w *world) checkResourceLimits() {
+func (w *world) checkResourceLimits(log []*committedEntry) {
 	histories := w.historiesByTarget()
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
@@ -48,9 +46,10 @@ func (w *world) checkResourceLimits() {
 				return !end.IsZero() && !end.After(exec.startedAt)
 			})
 			holders[exec] = exec.endedAt
-			for _, change := range histories[targetKey{exec.run, exec.machine}].changesSince(exec.startedAt) {
-				if change.state == saltpeter.Lost && (exec.endedAt.IsZero() || change.at.Before(exec.endedAt)) {
-					holders[exec] = change.at
+			target := histories[targetKey{exec.run, exec.machine}]
+			for _, change := range target.changesSince(exec.startedAt) {
+				if change.state == saltpeter.Lost {
+					holders[exec] = earliestOf(holders[exec], w.earliestReleaseOfLost(log, exec, target, change))
 				}
 			}
 			if len(holders) == limit.slots {
@@ -62,6 +61,42 @@ func (w *world) checkResourceLimits() {
 			}
 		}
 	}
+}
+
+// earliestOf returns the earlier of two times, where zero means never.
+func earliestOf(a, b time.Time) time.Time {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
+		return b
+	}
+	return a
+}
+
+// earliestReleaseOfLost returns when a command that was assumed lost may lose its slots, or zero for never.
+// docs/states.md: "once the machine reports or reboots, the timeout passes, or you kill the run"
+// docs/states.md: "A lost machine of any job keeps its slots of resources for just as long."
+// fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
+func (w *world) earliestReleaseOfLost(
+	log []*committedEntry, exec *execution, target *targetHistory, lost stateChange,
+) time.Time {
+	release := target.replacedAt
+	if exec.spec.Timeout > 0 {
+		release = earliestOf(release, exec.startedAt.Add(exec.spec.Timeout-2*w.plan.maxClockOffset))
+	}
+	hadRules := false
+	for _, entry := range log {
+		for _, cmd := range entry.cmds {
+			hadRules = hadRules || (entry.index < lost.index && cmd.Code() >= fsm.CodeRules10)
+			kill, isKill := cmd.(*fsm.Kill)
+			beginsEpoch := cmd.Code() == fsm.CodeRestore || cmd.Code() == fsm.CodeBeginEpoch
+			if (isKill && kill.Run == target.ref.Run) || (beginsEpoch && entry.index >= lost.index) {
+				release = earliestOf(release, entry.appliedAt)
+			}
+		}
+	}
+	if !hadRules || w.plan.clocksJump || (!release.IsZero() && release.Before(lost.at)) {
+		return lost.at
+	}
+	return release
 }
 
 // changesSince returns the target's state changes at or after the given time. It returns nil if h is nil.

@@ -45,7 +45,7 @@ func (w *world) checkAll() {
 	w.checkPlannedStarts(log, view)
 	w.checkAfterSuccess(view)
 	w.checkAfterFailure(view)
-	w.checkResourceLimits()
+	w.checkResourceLimits(log)
 	w.checkQueuedStarts(log, view)
 	w.checkStopAfterFailures(view)
 	w.checkBusyMachinesAreSkipped(view)

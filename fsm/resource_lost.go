@@ -1,0 +1,76 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+// A lost machine may still be running the command, so it keeps its resource slots until its result arrives, it is known
+// to have rebooted, the timeout has passed, or a user kills it. The passing of time changes no state, so the leader
+// proposes a Retain command to free the slots after the timeout.
+
+// mustKeepLostSlots reports whether target i is lost, and must hold its slots at nowMillis. A machine that has
+// reconnected holds them as a running one does.
+func (s *state) mustKeepLostSlots(r *run, i uint32, nowMillis int64) bool {
+	t := r.targetAt(i)
+	isSilent := t.State == saltpeter.Lost && !t.hasFlag(flagReconnected) && t.endReason() != saltpeter.ReasonRestored
+	return isSilent && s.keepsSlotsOfLostMachines() && len(s.resourcesOf(r)) > 0 && s.mayStillRun(r, t, nowMillis)
+}
+
+// updateLostHolder takes or frees the slots that target i holds as a lost machine.
+func (a *applier) updateLostHolder(r *run, i uint32) {
+	s := a.s
+	k, isListed := slices.BinarySearch(r.LostHolders, i)
+	switch {
+	case isListed == s.mustKeepLostSlots(r, i, a.env.Millis):
+		return
+	case isListed:
+		r.LostHolders = slices.Concat(r.LostHolders[:k], r.LostHolders[k+1:])
+		s.addSlotsInUse(r, r.targetAt(i), -1)
+	default:
+		r.LostHolders = slices.Concat(r.LostHolders[:k], []uint32{i}, r.LostHolders[k:])
+		s.addSlotsInUse(r, r.targetAt(i), +1)
+	}
+
+	if len(r.LostHolders) > 0 {
+		s.lostHolderRuns.Set(r.Num, struct{}{})
+	} else {
+		s.lostHolderRuns.Delete(r.Num)
+	}
+	s.updateFleetResourceQueues(r)
+	a.wakePerMachineResourceQueues(r, r.targetAt(i).machineName())
+	a.markRunChanged(r.Num)
+}
+
+// findExpiredLostHolders returns the lost targets that hold slots, and no longer must at nowMillis.
+func (s *state) findExpiredLostHolders(nowMillis int64) (expired []saltpeter.TargetRef) {
+	for _, num := range s.lostHolderRuns.Keys() {
+		r, _ := s.runs.Get(num)
+		for _, i := range r.LostHolders {
+			if !s.mustKeepLostSlots(r, i, nowMillis) {
+				expired = append(expired, r.targetRef(i))
+			}
+		}
+	}
+	return expired
+}
+
+// describeLostHolder names a lost target that holds a slot of the resource, and says how to free it. It returns "" if
+// there is none. machine is a machine's name or fleetWide.
+func (s *state) describeLostHolder(resource, machine string) string {
+	for _, num := range s.lostHolderRuns.Keys() {
+		r, _ := s.runs.Get(num)
+		if !slices.Contains(s.resourcesOf(r), resource) {
+			continue
+		}
+		for _, i := range r.LostHolders {
+			if name := r.targetAt(i).machineName(); machine == fleetWide || machine == name {
+				return "held by " + name + ", which is lost and may still be running; release it: " +
+					plain.SpctlCommand("kill", r.ID, "-m", name)
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,120 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// newLostHolder returns a lost target of the job "holder", and a run of the job "j" that needs the same slot.
+func newLostHolder(t *testing.T, timeout time.Duration) (h *harness, lost saltpeter.TargetRef, waiting uint64) {
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+	holder, j := testJob("holder"), testJob("j")
+	holder.Uses = []string{"db"}
+	holder.Timeout = timeout
+	j.Uses = []string{"db"}
+	h = newConfiguredHarness(t, settings, holder, j)
+
+	launch := h.launchManually("holder", nil, "m1")
+	h.endTargets(launch, asLost)
+	return h, targetRef(launch, 0), h.startOn(nil, "m2")
+}
+
+// retainIfDue proposes a round of retention if the leader would.
+func (h *harness) retainIfDue(isClockSuspect bool) {
+	h.t.Helper()
+	if h.store.View().RetentionDue(h.now, &Retain{Doubt: isClockSuspect}) {
+		h.checkRetention(isClockSuspect)
+	}
+}
+
+func TestLostMachineKeepsSlotUntilCommandIsOver(t *testing.T) {
+	tests := []struct {
+		name string
+		end  func(*harness, saltpeter.TargetRef)
+	}{
+		{"result", func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, resultUpdate(1, 0)) }},
+		{"reboot", func(h *harness, ref saltpeter.TargetRef) { h.endByReboot(ref, saltpeter.Lost) }},
+		{"kill", func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }},
+		{"kill of the machine", func(h *harness, ref saltpeter.TargetRef) {
+			h.apply(&Kill{Run: ref.Run, Machines: []string{"m1"}})
+		}},
+		{"timeout", func(h *harness, _ saltpeter.TargetRef) {
+			h.now += 2 * time.Minute.Milliseconds()
+			h.retainIfDue(false)
+		}},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h, lost, waiting := newLostHolder(t, time.Minute)
+			h.retainIfDue(false)
+			h.assertNextLaunch(waiting)
+			checkEqualsReloadedState(t, h.store.state)
+			var isWoken bool
+			h.store.opts.Changed = func(change Change) {
+				for _, num := range change.Runs {
+					isWoken = isWoken || num == waiting
+				}
+			}
+
+			test.end(h, lost)
+
+			if !isWoken {
+				t.Error("the waiting run was not woken")
+			}
+			h.assertNextLaunch(waiting, "m2")
+		})
+	}
+}
+
+func TestLostMachineKeepsSlotWhenItReturnsAndFallsSilentAgain(t *testing.T) {
+	h, lost, waiting := newLostHolder(t, time.Hour)
+
+	h.report(lost, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	if use := h.store.View().Resources()[0]; !h.target(lost).Back || use.Used != 1 {
+		t.Fatalf("usage = %+v, want one slot for the machine that is back", use)
+	}
+	h.markLost(lost)
+
+	h.assertNextLaunch(waiting)
+}
+
+func TestSuspectClockFreesNoSlot(t *testing.T) {
+	h, _, waiting := newLostHolder(t, time.Minute)
+	h.now += time.Hour.Milliseconds()
+
+	h.checkRetention(true)
+
+	h.assertNextLaunch(waiting)
+}
+
+func TestWaitingRunNamesLostHolder(t *testing.T) {
+	h, lost, waiting := newLostHolder(t, 0)
+
+	got := h.store.View().WaitsFor(waiting)
+
+	if want := "spctl kill " + h.run(lost.Run).ID + " -m m1"; !strings.Contains(got, want) {
+		t.Errorf("WaitsFor = %q, want it to contain %q", got, want)
+	}
+}
+
+// Without a timeout, only the machine or a user can free the slot.
+func TestLostHolderIsKeptAndCheckedForRebootAtAnyAge(t *testing.T) {
+	h, lost, waiting := newLostHolder(t, 0)
+	h.now += 1000 * 24 * time.Hour.Milliseconds()
+	h.apply(&Retain{})
+
+	var checked []uint64
+	h.store.View().Doubtful(h.now-1000, func(r *saltpeter.Run) bool {
+		checked = append(checked, r.Num)
+		return true
+	})
+
+	if len(checked) != 1 || checked[0] != lost.Run {
+		t.Errorf("runs to check for a reboot = %v, want %d", checked, lost.Run)
+	}
+	h.assertNextLaunch(waiting)
+}
