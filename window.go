@@ -56,6 +56,8 @@ type Window struct {
 	Pattern bool `cbor:"10,keyasint,omitempty" since:"29,maintenance with wildcards"`
 	// Planned reports whether the window begins at FromMillis rather than when it is committed.
 	Planned bool `cbor:"11,keyasint,omitempty" since:"29,planned maintenance"`
+	// ListedAs is the former name of a renamed job, if the files put it under maintenance by that name.
+	ListedAs string `cbor:"12,keyasint,omitempty" since:"-"`
 }
 
 // End returns the time when the window ends or ended, in Unix milliseconds. It returns 0 if the window has no end yet.

@@ -272,3 +272,6 @@ func (s *state) marksPartialStarts() bool { return s.rulesActive(CodeRules10) }
 
 // keepsSlotsOfLostMachines reports whether a lost machine holds its resource slots while its command may be running.
 func (s *state) keepsSlotsOfLostMachines() bool { return s.rulesActive(CodeRules10) }
+
+// followsRenamedJobs reports whether a renamed job keeps its pause, and the maintenance that names it.
+func (s *state) followsRenamedJobs() bool { return s.rulesActive(CodeRules10) }

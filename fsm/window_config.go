@@ -21,9 +21,10 @@ func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, now
 		if !old.File || !isWindowActive(old, nowMillis) {
 			continue
 		}
-		if key := configFileWindowKeyOf(old); missing[key] {
+		switch key := configFileWindowKeyOf(old); {
+		case old.ListedAs == "" && missing[key]:
 			delete(missing, key)
-		} else {
+		case old.ListedAs == "" || s.hasActiveJob(old.ListedAs) || !slices.Contains(maintenance.Jobs, old.ListedAs):
 			list[i] = canceledWindow(old, nowMillis)
 		}
 	}

@@ -52,7 +52,8 @@ func diffMaintenance(
 		isCanceled := w.OffMillis != 0
 		// An older version may have stored a name such as "web-*" literally. That window must be started again.
 		hasRightPatternFlag := w.Pattern == saltpeter.IsPattern(w.Name)
-		if w.File && !isCanceled && hasRightPatternFlag {
+		followsRenamedJob := w.ListedAs != "" // only a revision ends it
+		if w.File && !isCanceled && hasRightPatternFlag && !followsRenamedJob {
 			active[maintenanceEntry{w.Scope, w.Name}] = true
 		}
 	}
