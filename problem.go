@@ -81,4 +81,6 @@ type ProblemReport struct {
 	WasMarked bool `cbor:"13,keyasint,omitempty"`
 	// PastNews identifies this report if it adds only problems that have already ended. It leaves News as it is.
 	PastNews uint64 `cbor:"14,keyasint,omitempty"`
+	// JobRemoved is true if the report has new problems of a job that was removed. No recovery follows it.
+	JobRemoved bool `cbor:"15,keyasint,omitempty"`
 }

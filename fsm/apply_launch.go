@@ -146,6 +146,7 @@ func (s *state) mustGoBeforeLaterTargets(r *run, t *target) bool {
 
 // recordCancelReasonAfterWait returns the reason to cancel a run that has waited for a shared resource, or "" if the
 // run may still start. For example, the job may have been removed during the wait. The reason is also stored in r.Text.
+// From Rules10 on, the method ends the run's waiting targets itself.
 func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	// Only runs that use resources are checked, and only before their first launch.
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
@@ -157,7 +158,19 @@ func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	if reason != "" && a.s.rulesActive(recordsEndReasons) {
 		r.Text = reason
 	}
+	if reason != "" && a.s.cancelsWaitingRunsAsWhole() {
+		if r.retryNumber() == 0 { // a retry that doesn't run leaves its start failed
+			r.EndReason = saltpeter.ReasonCanceled
+		}
+		a.cancelTargetsNotLaunched(r, reason)
+	}
 	return reason
+}
+
+// wasCanceledWhileWaiting reports whether r had machines, but was canceled before its first launch. Such a run counts
+// as skipped, and says nothing about its machines.
+func (r *run) wasCanceledWhileWaiting() bool {
+	return r.EndReason == saltpeter.ReasonCanceled && r.Counts[saltpeter.NotStarted] > 0
 }
 
 // targetSkipReason returns the reason to skip a machine that is waiting to start, or "" if it may start. A machine is

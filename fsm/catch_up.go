@@ -254,11 +254,12 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 		}
 	}
 
-	// A machine stays on the list if it was unreachable again, under maintenance, or busy with another run.
+	// A machine stays on the list if it was unreachable again, under maintenance, or busy with another run, or if
+	// the run was canceled.
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		staysOnList := t.State == saltpeter.Unreachable || t.State == saltpeter.InMaintenance ||
-			t.State == saltpeter.Overlapping
+			t.State == saltpeter.Overlapping || (t.State == saltpeter.NotStarted && r.wasCanceledWhileWaiting())
 		if !staysOnList {
 			s.removeCatchUpMachine(j.Name, t.machineName())
 		}

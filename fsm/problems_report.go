@@ -265,6 +265,9 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 		j.Reports.Pace = pace
 	}
 
+	// Nothing has repaired a removed job's new failure, so a recovery right after it would hide it.
+	report.JobRemoved = u.New && u.Removed && a.s.omitsRecoveryOfRemovedJob()
+
 	isComplete := a.reportNewProblems(j, report)
 	if j.Alert == nil {
 		return
@@ -405,7 +408,13 @@ func (a *applier) reportRecovery(j *job, report saltpeter.ProblemReport) {
 		Text:   endedBy.Text,
 		Report: &report,
 	}
-	if channels := a.s.notifiedChannels(j); len(channels) > 0 {
+	channels := a.s.notifiedChannels(j)
+	if report.JobRemoved { // only a channel that the job had lost didn't get the failure
+		channels = slices.DeleteFunc(channels, func(name string) bool {
+			return slices.Contains(j.Reports.LastChannels, name)
+		})
+	}
+	if len(channels) > 0 {
 		a.emitAlertEvent(a.s.addressAlertEvent(j, e, channels))
 	}
 	j.Alert = nil

@@ -411,7 +411,7 @@ func TestRemovedJobReportsFailureThatAwaitedItsRetry(t *testing.T) {
 
 	h.configure(saltpeter.DefaultSettings())
 
-	h.assertReports("failed m1", "over")
+	h.assertReports("failed m1")
 }
 
 func TestRemovedJobStartsNoFurtherBatch(t *testing.T) {
@@ -423,7 +423,7 @@ func TestRemovedJobStartsNoFurtherBatch(t *testing.T) {
 	if next := h.launchNext(launch.Run); next != nil {
 		t.Errorf("the next batch starts on %q, want no batch", next.Machines)
 	}
-	h.assertReports("failed m2", "over")
+	h.assertReports("failed m2")
 }
 
 func TestNewChannelIsNotifiedOfOpenProblems(t *testing.T) {

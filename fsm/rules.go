@@ -275,3 +275,10 @@ func (s *state) keepsSlotsOfLostMachines() bool { return s.rulesActive(CodeRules
 
 // followsRenamedJobs reports whether a renamed job keeps its pause, and the maintenance that names it.
 func (s *state) followsRenamedJobs() bool { return s.rulesActive(CodeRules10) }
+
+// omitsRecoveryOfRemovedJob reports whether the report of a removed job's new failure is its last message.
+func (s *state) omitsRecoveryOfRemovedJob() bool { return s.rulesActive(CodeRules10) }
+
+// cancelsWaitingRunsAsWhole reports whether the machines of a run that is canceled before its first launch end as not
+// started, instead of under maintenance.
+func (s *state) cancelsWaitingRunsAsWhole() bool { return s.rulesActive(CodeRules10) }

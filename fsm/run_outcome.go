@@ -67,7 +67,7 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 
 // computeOutcomeByCounts is like computeOutcome, but treats killed machines like other failed ones.
 func (r *run) computeOutcomeByCounts(job *saltpeter.Job) runOutcome {
-	if r.Counts.Counted() == 0 { // there are no machines, or all were skipped
+	if r.Counts.Counted() == 0 || r.wasCanceledWhileWaiting() { // there are no machines, or all were skipped
 		return runOutcome{state: saltpeter.RunNoTargets}
 	}
 

@@ -221,8 +221,10 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 	a.s.addResultsOfAttempt(st, r)
 
 	a.s.recordDuration(j, r)
-	j.recordNewerResults(st, r)
-	a.endProblemsAfterAttempt(j, st, r)
+	if !r.wasCanceledWhileWaiting() {
+		j.recordNewerResults(st, r)
+		a.endProblemsAfterAttempt(j, st, r)
+	}
 	a.forgetDepartedMachines(j, st, r)
 
 	if duration := a.s.representativeDurationMillis(r); duration != 0 {
@@ -239,6 +241,9 @@ func (s *state) addResultsOfAttempt(st *start, r *run) {
 	st.Whole = st.Whole || s.isFullRunOfJob(r)
 	if st.FirstEndMillis == 0 {
 		st.FirstEndMillis = r.EndedMillis
+	}
+	if r.wasCanceledWhileWaiting() {
+		return
 	}
 	if r.Counts[saltpeter.Unmatched] == r.numTargets() && len(st.Machines) == 0 {
 		st.Machines = r.failuresWithoutMachines()

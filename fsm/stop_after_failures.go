@@ -46,6 +46,9 @@ func (a *applier) cancelTargetsNotLaunched(r *run, reason string) {
 func (r *run) failedAndTotalMachines(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
 	total = counts.Total() - counts.Skipped()
+	if r.wasCanceledWhileWaiting() {
+		return 0, total
+	}
 	notOK := counts.Counted() - int(counts[saltpeter.OK])
 
 	// No unreachable machine counts if the job tolerates that many. The same holds for a catch-up run, which only runs

@@ -345,7 +345,9 @@ func (j *jobChecker) checkRecoverySent(channel string) {
 		last := earlier[len(earlier)-1]
 		hasLeft := func(keys *jobKeys) bool { return !slices.Contains(keys.channels, channel) }
 		wasForgotten := last.at < j.checkedFrom && j.anyKeys(period{last.at, j.checkedFrom}, hasLeft)
-		if !last.Over && !wasForgotten {
+		// For a removed job's failure, docs/stopping.md: "the job's channels get that as their last message"
+		wasLastMessage := strings.Contains(last.Reason, "no retry or recovery follows")
+		if !last.Over && !wasForgotten && !wasLastMessage {
 			j.object(ruleRecoverySent, ended, "%s succeeded everywhere, but at %s the last message to %s is still %q",
 				s, formatInstant(deadline), channel, last.Title)
 		}

@@ -398,6 +398,6 @@ func TestFailureOfRemovedJobDoesNotWaitForHangingMachine(t *testing.T) {
 
 	s.edit(s.jobs[0], "removes the job", func(keys *jobKeys) { keys.isRemoved = true })
 
-	s.expect(time.Minute, "failed", "removed")
+	s.expect(time.Minute, "failed.*no retry or recovery follows")
 	s.expect(2 * time.Hour)
 }

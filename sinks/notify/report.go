@@ -61,10 +61,13 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 	if !c.isJobRemoval() {
 		lines = append(lines, describeEndedProblems(report, c.Over)...)
 	}
+	if report.JobRemoved && !c.Over {
+		lines = append(lines, "The job was removed or renamed, so no retry or recovery follows.")
+	}
 	if report.Unsteady {
 		lines = append(lines, "Only summaries follow, until the job has not changed for an hour.")
 	}
-	if report.Settled && !c.isJobRemoval() {
+	if report.Settled && !c.isJobRemoval() && !report.JobRemoved {
 		lines = append(lines, "The job has not changed for an hour, so each change is reported again.")
 	}
 	c.Reason = strings.Join(slices.DeleteFunc(lines, func(line string) bool { return line == "" }), "\n")

@@ -1,0 +1,106 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// removeJob activates the present configuration without the named job.
+func (h *harness) removeJob(name string) {
+	h.t.Helper()
+	var jobs []*saltpeter.Job
+	h.store.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		if status.Job.Name != name {
+			jobs = append(jobs, status.Job)
+		}
+		return true
+	})
+	h.configure(*h.store.View().Settings(), jobs...)
+}
+
+func TestRemovalBetweenBatchesIsReportedWithoutRecovery(t *testing.T) {
+	h := newReportingHarness(t, inBatchesOf(1))
+	first := h.launchManually("j", nil, "m1", "m2")
+	h.endTargets(first, 0)
+
+	h.removeJob("j")
+	h.launchNext(first.Run)
+
+	h.assertReports("failed m2")
+	if state := h.run(first.Run).State; state != saltpeter.RunFailed {
+		t.Errorf("run is %s, want failed", state)
+	}
+	if j, _ := h.store.state.jobs.Get("j"); j.Alert != nil || len(j.Problems) > 0 {
+		t.Errorf("the removed job keeps the alert %+v and the problems %+v", j.Alert, j.Problems)
+	}
+}
+
+func TestCanceledWaitingRunIsSkippedWithoutMaintenance(t *testing.T) {
+	tests := []struct {
+		name   string
+		cancel func(*harness)
+	}{
+		{"removal", func(h *harness) { h.removeJob("j") }},
+		{"pause", func(h *harness) { h.pauseJob("j") }},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h := newDiskHarness(t, func(j *saltpeter.Job) { j.Retry.Times = 1 })
+			holder := h.launchManually("holder", nil, "m1", "m2")
+			run, _ := h.launchRun("j", h.now/1000+1, "m1", "m2")
+
+			test.cancel(h)
+			h.endTargets(holder, 0, 0)
+			h.launchNext(run.Num)
+
+			want := []string{"m1 not-started", "m2 not-started"}
+			if got := h.targetStates(run.Num); !slices.Equal(got, want) {
+				t.Errorf("machines = %q, want %q", got, want)
+			}
+			if r := h.run(run.Num); r.Class() != saltpeter.ClassSkipped || r.Text == "" || r.AwaitsRetry() {
+				t.Errorf("run = %+v, want it skipped with a reason", r)
+			}
+			h.assertReports()
+		})
+	}
+}
+
+func TestCanceledWaitingRunLeavesEarlierFailureToBeRepaired(t *testing.T) {
+	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	failed := h.runEverywhere(1)
+	holder := h.launchManually("holder", nil, "m1")
+	run, _ := h.launchRun("j", h.now/1000+1, "m1")
+
+	h.pauseJob("j")
+	h.endTargets(holder, 0)
+	h.launchNext(run.Num)
+
+	h.assertFailing("j", failed.Run, "m1")
+	h.runOn("m1", 0)
+	if h.jobStatus("j").LastSuccessMillis == 0 {
+		t.Error("the repair has not completed the failed start")
+	}
+}
+
+func TestCanceledCatchUpKeepsItsMachinesAwaited(t *testing.T) {
+	h := newCatchUpHarness(t, nil)
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{saltpeter.AllJobsResource: {Most: 1}}
+	h.job.StopAfter.Machines = 1
+	h.configure(settings, h.job)
+	h.runScheduled(0, "a")
+	run := h.resolveTo(h.catchUp("a").Num, "a")
+
+	h.pauseJob("j")
+	if launch := h.launchNext(run); launch != nil {
+		t.Fatalf("the paused job was launched on %v", launch.Machines)
+	}
+	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}))
+
+	h.now += 10 * time.Minute.Milliseconds()
+	h.assertCandidates("a")
+	h.assertReports()
+}
