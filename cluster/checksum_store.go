@@ -29,6 +29,7 @@ type checksumStore struct {
 	calls     stuckCallMonitor // lets the watchdog detect a hung store
 	cache     *logCache
 	appended  *changeNotifier // notified when entries are stored
+	writeTurn chan struct{}   // holds a value during each write
 
 	mu         sync.Mutex // guards the fields below
 	failErr    error
@@ -42,6 +43,7 @@ func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func
 		onFailure: onFailure,
 		cache:     newLogCache(maxCacheBytes),
 		appended:  newChangeNotifier(),
+		writeTurn: make(chan struct{}, 1),
 	}
 }
 
@@ -87,6 +89,14 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 		return err
 	}
 	return s.markFailed(op, err)
+}
+
+// runWrite is like runStoreOp, but waits for other writes first. bbolt would queue them too, but would then go on with
+// the next one after a failed sync.
+func (s *checksumStore) runWrite(op string, call func() error) error {
+	s.writeTurn <- struct{}{}
+	defer func() { <-s.writeTurn }()
+	return s.runStoreOp(op, call)
 }
 
 // isNotFound reports whether err means that a log entry or key does not exist. Such an error is not a store failure.
@@ -158,7 +168,7 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 		checksummed[i] = addChecksum(log)
 	}
 	defer s.recordWrite(time.Now())
-	err := s.runStoreOp("write entries", func() error { return s.log.StoreLogs(checksummed) })
+	err := s.runWrite("write entries", func() error { return s.log.StoreLogs(checksummed) })
 	if err == nil {
 		s.cache.put(logs)
 		s.appended.notify()
@@ -181,7 +191,7 @@ func (s *checksumStore) medianWriteTime() time.Duration {
 // DeleteRange implements raft.LogStore.
 func (s *checksumStore) DeleteRange(first, last uint64) error {
 	s.cache.deleteRange(first, last)
-	return s.runStoreOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
+	return s.runWrite("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
 // Set implements raft.StableStore. If the write fails, Set ends the calling goroutine instead of returning. Raft would
@@ -189,7 +199,7 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 func (s *checksumStore) Set(key, value []byte) error {
 	checksummed := binary.BigEndian.AppendUint32(slices.Clone(value), valueChecksum(key, value))
 	defer s.recordWrite(time.Now())
-	err := s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) })
+	err := s.runWrite("write "+string(key), func() error { return s.stable.Set(key, checksummed) })
 	return s.exitGoroutineOnFailure(err)
 }
 

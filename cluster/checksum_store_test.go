@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
@@ -149,4 +152,24 @@ func TestChecksumStoreFailsOnPanic(t *testing.T) {
 	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(reportedErr, ErrStore) {
 		t.Fatalf("StoreLog = %v, reported %v, want ErrStore for both", err, reportedErr)
 	}
+}
+
+func TestChecksumStoreRefusesWriteThatWaitedForFailingOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &faultyLog{LogStore: raft.NewInmemStore(), onStore: func([]*raft.Log) error {
+			time.Sleep(time.Second)
+			return errors.New("input/output error")
+		}}
+		s := newChecksumStore(log, raft.NewInmemStore(), func(error) {})
+		var failing sync.WaitGroup
+		failing.Go(func() { _ = s.StoreLog(&raft.Log{Index: 1}) })
+		synctest.Wait()
+
+		err := s.DeleteRange(1, 1)
+
+		failing.Wait()
+		if !errors.Is(err, ErrStore) {
+			t.Errorf("DeleteRange = %v, want ErrStore", err)
+		}
+	})
 }
