@@ -38,7 +38,7 @@ require (
 	golang.org/x/sys v0.51.0 // system calls
 	golang.org/x/text v0.45.0 // files in UTF-16 and other encodings
 	golang.org/x/time v0.16.0 // rate limits
-	mvdan.cc/sh/v3 v3.15.0 // parses shell commands, for warnings and crontab imports, and env_file secrets
+	mvdan.cc/sh/v3 v3.15.0 // parses the commands of jobs and crontabs, and env_file secrets
 	pgregory.net/rapid v1.3.0 // tests: properties
 )
 

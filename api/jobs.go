@@ -38,7 +38,9 @@ type Job struct {
 	Command string `json:"command"`
 	// Function is set if the job calls a Salt function, and holds its name and arguments. Command then shows the
 	// equivalent salt-call command line.
-	Function string            `json:"function,omitempty"`
+	Function string `json:"function,omitempty"`
+	// RunsWith says in words which program runs the command, and why. It is set only when a single job is requested.
+	RunsWith string            `json:"runs_with,omitempty"`
 	User     string            `json:"user"`
 	Cwd      string            `json:"cwd"`
 	Env      map[string]string `json:"env,omitempty"`

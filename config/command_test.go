@@ -79,9 +79,8 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 }
 
 func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
-	const want = "warning: the run succeeds even if pg_dump fails: only the exit code of the pipe's last command " +
-		"counts (run the pipe with bash -o pipefail -c '…')"
-	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
+	const want = "warning: can succeed even if pg_dump fails in its pipe (run the pipe with bash -o pipefail -c '…')"
+	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | grep . | gzip}\n")
 	if got := problemsAtPath(r, "j.command"); got != want {
 		t.Errorf("problems = %q, want the warning about a hidden pipe failure", got)
 	}

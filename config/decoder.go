@@ -194,6 +194,7 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		keyNode, valueNode := n.Content[i], n.Content[i+1]
 		if keyNode.Tag == "!!merge" {
+			v.repeatsKey = v.repeatsKey || len(v.fields) > 0
 			merged := d.applyMergeKey(&builder, valueNode, path, depth)
 			out.addChildSizes(merged)
 		}
@@ -211,6 +212,7 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 		name := key.keyName()
 		first, isRepeat := ownFields[name]
 		if isRepeat {
+			v.repeatsKey = true
 			d.reportDuplicateKey(first.key, key, path)
 		}
 

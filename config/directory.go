@@ -77,7 +77,7 @@ func IsReadWithDirectory(path string) bool {
 	return isConfigFile(name) && len(Parse([]File{{Name: name, Data: data}}).UsedFiles) > 0
 }
 
-// LoadFile is like [Load], but reads only the YAML file at path, whatever its name.
+// LoadFile is like [Load] and [Result.CheckAlone], but reads only the YAML file at path, whatever its name.
 func LoadFile(path string) *Result {
 	data, err := readFile(path)
 	if err != nil {
@@ -85,8 +85,9 @@ func LoadFile(path string) *Result {
 		return new(parseCache).load(nil, []saltpeter.Problem{problem})
 	}
 
-	result := Parse([]File{{Name: "jobs.yaml", Data: data}})
+	result := Parse([]File{{Name: "jobs.yaml", Data: data}}).CheckAlone()
 	if warning, found := wrongExtensionWarning(filepath.Base(path)); found {
+		warning.Level = LevelError // the file would be checked, but never run
 		result.AddProblem(warning)
 	}
 	for i := range result.Problems {

@@ -109,6 +109,9 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 		r.reportError(f, "leave the option out", "can't choose the output of a state run")
 	}
 
+	if _, reboots := r.mapping.field("reboot"); !call.AppliesStates() && !reboots {
+		r.noteRunner(f, "fails if the function returns False")
+	}
 	if call.AppliesStatesWithoutSummary() {
 		r.warn(f, "use state.apply, state.single or state.orchestrate",
 			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
@@ -127,7 +130,7 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 			"with its own executors, the job ignores the minion's blackout and doesn't say where it hangs")
 	}
 	if offset, _ := findUnquotedLookalikeChar(r.job.Function); offset >= 0 {
-		r.warn(f, "retype it, or quote it", "contains a character that only looks like a quote, dash or space")
+		r.markMisread(r.warn(f, "retype it, or quote it", "contains a character that only looks like a quote, dash or space"))
 	}
 }
 
@@ -205,7 +208,7 @@ func (r jobReader) warnIfParameterSingleQuoted() {
 	f, _ := r.lookUpKey("function")
 	for _, name := range shellVariablesIn(script.SingleQuotedTexts(r.job.Function)) {
 		if r.job.Parameters[name] != "" {
-			r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", name)
+			r.markMisread(r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", name), "parameters")
 		}
 	}
 }
@@ -289,12 +292,12 @@ func formatFunctionArgument(prefix string, v *yamlValue) string {
 
 // warnIfSaltCallIsQueued warns if the job's command uses salt-call to apply states with queue=True. If Salt is already
 // applying states, such a command succeeds without applying anything itself.
-func (r jobReader) warnIfSaltCallIsQueued(f yamlField) {
-	for _, args := range script.FindCalls(r.job.Command, "salt-call") {
+func (r jobReader) warnIfSaltCallIsQueued(f yamlField, command *script.Command) {
+	for _, args := range command.FindCalls("salt-call") {
 		start := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "state.") })
 		if start >= 0 && saltstate.CallArgs(args[start:]).HasQueueTrue() {
-			r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "write function instead of command",
-				"with queue=True, the run succeeds without applying anything if another state run is active")
+			r.markMisread(r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "write function instead of command",
+				"with queue=True, the run succeeds without applying anything if another state run is active"))
 		}
 	}
 }

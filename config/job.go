@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -66,6 +65,7 @@ func readJob(
 		Written: f.val.toJSON(),
 	}
 	r := jobReader{mapReader: newMapReader(rep, f.val, f.name), job: job}
+	r.owner = &textOwner{f.name, job.Written, len(missingKeys(f.val, requiredScheduleFields...)) == 0}
 	rep.detectLegacyConfig(f.val)
 
 	// Read the job's schedule, command and targets. Keep the steps in order: later ones use what earlier ones read.
@@ -108,25 +108,15 @@ func readJob(
 
 	// Any key that no step has looked up is unknown.
 	r.forEachUnknownKey(r.warnUnknownKey)
-	r.warnEmptyKeys()
-	r.warnOfJinjaNone()
+	r.checkLostValues()
 	r.suspectLostName()
+	// Other tools hide such entries, but the Python program and earlier versions ran them.
+	if strings.HasPrefix(f.name, ".") {
+		r.markMisread(r.warnf(pos, f.name, "for a template, move its schedule or targets into the jobs; otherwise rename it",
+			"is a job and runs: a leading dot doesn't make it a template"))
+	}
 	r.checkEncodedSize(f)
 	return r.job
-}
-
-// warnOfJinjaNone warns of the word that Jinja writes for an empty variable. As a timeout, it removes the limit.
-func (r jobReader) warnOfJinjaNone() {
-	for _, f := range r.mapping.fields {
-		if f.val.text != "None" || !slices.Contains(r.used, f.name) {
-			continue
-		}
-		hint, effect := "write a value, or leave the key out", ""
-		if strings.HasSuffix(f.name, "timeout") {
-			hint, effect = "write a duration, or 0 for no limit", ": there is no limit"
-		}
-		r.warn(f, hint, "is None, which Jinja writes for an empty variable%s", effect)
-	}
 }
 
 // readOrIgnore calls read for a key that earlier versions ignored, so that existing files may have anything in it. If
@@ -137,6 +127,7 @@ func (r jobReader) readOrIgnore(read func(jobReader)) {
 	trial.problemReport = new(problemReport)
 	read(jobReader{&trial, r.job})
 	r.used = trial.used
+	r.suspects = append(r.suspects, trial.suspects...)
 
 	if trial.errorCount > 0 {
 		*r.job = jobBefore
@@ -146,6 +137,7 @@ func (r jobReader) readOrIgnore(read func(jobReader)) {
 			p.Level = LevelWarning
 			p.Ignored = true
 			p.Message += "; the key is ignored"
+			r.markMisread(p)
 		}
 		r.addProblem(p)
 	}
@@ -278,8 +270,8 @@ func (r jobReader) readAllowOverlap() {
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
-		r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
-			"overlap stays off: the value must match the required sentence exactly")
+		r.markMisread(r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
+			"overlap stays off: the value must match the required sentence exactly"))
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
 		r.reportError(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
@@ -338,8 +330,11 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 // warnIfUTCKeyIsSet warns that a job's "utc" key has no effect. The Python Saltpeter ignored it too.
 func (r jobReader) warnIfUTCKeyIsSet() {
 	if f, ok := r.lookUpKey("utc"); ok {
-		r.warnIgnored(f, "leave it out; write timezone: Europe/Bucharest for local time",
+		warning := r.warnIgnored(f, "leave it out; write timezone: Europe/Bucharest for local time",
 			"has no effect: schedules are in UTC, as they always were")
+		if f.val.isFalse() && r.job.Schedule.Timezone == "" {
+			r.markMisread(warning)
+		}
 	}
 }
 

@@ -2,8 +2,10 @@ package config
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
@@ -22,8 +24,8 @@ func (r jobReader) readCommand() {
 	}
 
 	r.readEnv()
-	if f, ok := r.lookUpKey("command"); ok && r.job.Function == "" && r.job.Shell == "" {
-		r.warnOfShellTraps(f, r.job.Env)
+	if f, ok := r.lookUpKey("command"); ok && !r.callsSaltFunction() {
+		r.checkShellCommand(f)
 	}
 	r.readSecrets()
 	r.readProcessLimits()
@@ -39,10 +41,6 @@ func (r jobReader) readShellCommand() {
 	isBlank := ok && f.val.kind == kindString && strings.TrimSpace(f.val.text) == ""
 	if !ok || isBlank {
 		r.reportMissingKey("command", "write command: 'what to run', or function: state.apply")
-	}
-	if ok {
-		r.checkShellCommand(f)
-		r.warnIfSaltCallIsQueued(f)
 	}
 	r.job.User = r.readString("user", "")
 }
@@ -65,68 +63,97 @@ func (r jobReader) readCommandText() string {
 // web page.
 var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34);`)
 
-// checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
-// pasted from a web page.
+// checkShellCommand reports likely mistakes in the command, such as joined lines or characters pasted from a web page.
 func (r jobReader) checkShellCommand(f yamlField) {
+	command := script.Parse(r.job.Command, r.job.Env)
+	r.warnIfSaltCallIsQueued(f, command)
 	if r.job.Shell != "" { // set only for Windows shells; the checks below assume /bin/sh
 		r.checkWindowsCommand(f)
 		return
 	}
 
 	if f.val.hasDroppedNegation() {
-		r.warn(f, "put the whole value in quotes", droppedNegationText)
+		r.markMisread(r.warn(f, "put the whole value in quotes", droppedNegationText))
 	}
 	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
-	r.warnOfHiddenFailure(f, r.job.Command, "run")
-	if engine := script.FindUnstoppedContainer(r.job.Command); engine != "" {
+	r.checkScript(f, command)
+	if engine := command.FindUnstoppedContainer(); engine != "" {
 		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "use the recipe with trap and wait: spctl help stopping",
 			"the container of %s run can outlive a timeout or kill", engine)
 	}
-	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
-		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
+	if found := htmlEntityPattern.FindString(r.job.Command); found != "" && command.IsShellScript() {
+		warning := r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
+		if isUnquoted := len(command.FindCalls(strings.Trim(found, "&;"))) > 0; isUnquoted {
+			r.markMisread(warning)
+		}
 	}
 
 	if f.val.src.asciiOnly || f.val.kind != kindString {
 		return
 	}
-	if offset, found := findUnquotedLookalikeChar(r.job.Command); offset >= 0 {
-		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
+	isLookalike := func(c rune) bool { return lookalikes[c].description != "" }
+	if offset, program := command.FindUnquotedChar(isLookalike); offset >= 0 {
+		_, found := findLookalikeChar(r.job.Command[offset:])
+		warning := r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it, or quote it",
 			"contains %s, which the shell treats as an ordinary character", found.description)
+		if program != "echo" {
+			r.markMisread(warning)
+		}
 	}
 }
 
-// warnOfHiddenFailure warns if a pipe in command lets the subject succeed although a program has failed.
-func (r *mapReader) warnOfHiddenFailure(f yamlField, command, subject string) {
-	if failure, hidden := script.FindHiddenFailure(command); hidden {
-		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
-			"the %s succeeds even if %s fails: only the exit code of the pipe's last command counts",
-			subject, failure.Program)
-	}
-}
-
-// warnOfShellTraps warns if YAML's joining of lines, or Bash's syntax, makes a command do something else than it says.
-func (r *mapReader) warnOfShellTraps(f yamlField, env map[string]string) {
+// checkScript reports where a command doesn't do what its text says, and notes if it needs more than /bin/sh.
+func (r *mapReader) checkScript(f yamlField, command *script.Command) {
 	path := r.keyPath(f.name)
-	joins, lines := f.val.findJoinedLines()
-	if i, trap, found := script.FindWrongJoin(f.val.text, joins); found {
-		pos := f.val.src.locateScalar(lines[i], 1, strings.TrimSpace(f.val.src.line(lines[i])))
-		r.warnPreexistingIssuef(pos, path, trap.Fix, "%s", trap.Problem)
+	if command.Runner != (script.Runner{}) {
+		r.noteRunner(f, "runs with "+command.Runner.String())
 	}
-	if trap, found := script.FindBashSyntax(f.val.text, env); found {
-		r.warnPreexistingIssuef(f.pos(), path, trap.Fix, "%s", trap.Problem)
+	if failure, isHidden := command.HiddenFailure(); isHidden {
+		r.warnPreexistingIssuef(f.pos(), path, failure.Fix,
+			"can succeed even if %s fails in its pipe", failure.Program)
+	}
+
+	layout := f.val.findLayout()
+	if f.val.text != command.Text { // pasted quotes have been removed, so the offsets don't fit
+		layout = scalarLayout{}
+	}
+	if mistake, found := command.FindMistake(layout.joins, layout.isFolded); found {
+		pos := f.pos()
+		if i, _ := slices.BinarySearch(layout.offsets, mistake.Offset+1); i > 0 {
+			line := layout.lines[i-1]
+			pos = f.val.src.locateScalar(line, 1, strings.TrimSpace(f.val.src.line(line)))
+		}
+		r.markMisread(r.warnPreexistingIssuef(pos, path, mistake.Fix, "%s", mistake.Problem))
 	}
 }
 
-// findJoinedLines returns the offsets in a scalar's text where YAML has turned a line break into a space, and the
-// number of the line after each. It stops at the first line that the text doesn't have as written.
-func (v *yamlValue) findJoinedLines() (offsets, lines []int) {
+// noteRunner adds one of the [Result.RunnerNotes].
+func (r *mapReader) noteRunner(f yamlField, message string) {
+	if !r.isUntrusted {
+		note := saltpeter.Problem{File: f.key.src.name, Line: f.key.line, Col: f.key.charCol, Path: r.keyPath(f.name)}
+		note.Level, note.Message = LevelNote, message
+		r.runnerNotes = append(r.runnerNotes, note)
+	}
+}
+
+// scalarLayout says where the lines of the file are in a scalar's text. It leaves out the line of the key.
+type scalarLayout struct {
+	lines    []int // the numbers of the lines that aren't empty
+	offsets  []int // where each of them begins in the text
+	joins    []int // the offsets where YAML has turned a line break into a space
+	isFolded bool  // the scalar begins with >
+}
+
+// findLayout stops at the first line that the text doesn't have as written.
+func (v *yamlValue) findLayout() (layout scalarLayout) {
 	first := v.src.line(v.line)[v.src.byteOffsetOfChar(v.line, v.charCol-1):]
 	if anchor, rest, _ := strings.Cut(first, " "); strings.HasPrefix(anchor, "&") {
 		first = strings.TrimSpace(rest)
 	}
-	if strings.HasPrefix(first, ">") {
+	layout.isFolded = strings.HasPrefix(first, ">")
+	if layout.isFolded || strings.HasPrefix(first, "|") {
 		first = ""
 	} else if v.quoted && first != "" {
 		first = first[1:]
@@ -139,14 +166,15 @@ func (v *yamlValue) findJoinedLines() (offsets, lines []int) {
 			continue
 		}
 		after := strings.TrimLeft(rest, " \t\n")
-		gap := rest[:len(rest)-len(after)]
+		gap, offset := rest[:len(rest)-len(after)], len(v.text)-len(after)
 		if gap != "" && len(rest) < len(v.text) && !strings.Contains(gap, "\n") {
-			offsets = append(offsets, len(v.text)-len(after)-1)
-			lines = append(lines, n)
+			layout.joins = append(layout.joins, offset-1)
 		}
+		layout.lines = append(layout.lines, n)
+		layout.offsets = append(layout.offsets, offset)
 		rest, isAsWritten = strings.CutPrefix(after, line)
 	}
-	return offsets, lines
+	return layout
 }
 
 const droppedNegationText = "begins with a ! that YAML drops, which reverses the command's result"

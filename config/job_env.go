@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter/internal/script"
@@ -23,9 +24,10 @@ func (r jobReader) readEnv() {
 		r.readEnvVar(entry)
 		_, jobHasKey := r.mapping.field(entry.name)
 		isUsed := strings.Contains(r.job.Command, "$"+entry.name) || strings.Contains(r.job.Command, "${"+entry.name)
-		if jobKeySet()[entry.name] && !jobHasKey && !isUsed {
-			r.warnf(entry.key.pos().redacted(), r.keyPath("env."+entry.name), "for the job's key, indent it like env",
-				"only sets a variable, because it is under env")
+		if hasEffect(entry.name) && !slices.Contains(scheduleFields, entry.name) && !jobHasKey && !isUsed {
+			r.markMisread(r.warnf(entry.key.pos().redacted(), r.keyPath("env."+entry.name),
+				"for the job's key, indent it like env; for a variable, export it in the command",
+				"only sets a variable, because it is under env"))
 		}
 	}
 
@@ -37,9 +39,9 @@ func (r jobReader) readEnv() {
 	for _, entry := range f.val.fields {
 		found, fix := script.FindUnexpandedShellSyntax(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
+			r.markMisread(r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
 				"set it in the command: "+fix,
-				"contains %s, which the command gets literally: nothing in env is expanded", found)
+				"contains %s, which the command gets literally: nothing in env is expanded", found))
 		}
 	}
 }
@@ -70,11 +72,13 @@ func (r jobReader) readEnvVar(entry yamlField) {
 			"a variable name can't be empty or contain =")
 	case strings.ContainsRune(text, 0):
 		r.errorf(pos, path, "leave it out", "contains a NUL character")
+	case len(missingKeys(entry.val, "command", "function", "targets")) < 2:
+		r.markMisread(r.warnf(entry.key.pos().redacted(), path, indentedJobHint, "is a job, but is indented under env"))
 	case isCollection:
-		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as the Python program did",
-			entry.val.kind)
+		r.markMisread(r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as the Python program did",
+			entry.val.kind))
 	case emptyReason != "":
-		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)
+		r.markMisread(r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason))
 	case hasNoValue:
 		r.noteLegacyDifferencef(pos, path, `write "" if you mean that`,
 			"is empty: the command gets an empty string (the Python program passed the word None)")
@@ -100,8 +104,8 @@ func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
 	}
 	if clean := trimUnicodeSpacesOrQuotes(entry.val.text); clean != entry.val.text {
 		_, lookalike := findLookalikeChar(entry.val.text)
-		r.warnf(entry.pos().redacted(), path, "retype it",
-			"there is %s around the value, and the command gets that too", lookalike.description)
+		r.markMisread(r.warnf(entry.pos().redacted(), path, "retype it",
+			"there is %s around the value, and the command gets that too", lookalike.description))
 	}
 }
 

@@ -3,14 +3,15 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
 // Users who know other schedulers often write keys that Saltpeter doesn't have, such as "cmd" for "command". Such keys
-// have no effect. The tables in this file let a warning say what to write instead.
+// have no effect. The tables in this file tell them from mere notes, and say what to write instead.
 
-// keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents. It is used only for hints.
+// keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents.
 var keySynonyms = map[string]string{
 	"cmd":                       "command",
 	"run":                       "command",
@@ -47,6 +48,10 @@ var keySynonyms = map[string]string{
 	"working_directory":         "cwd",
 	"runas":                     "user",
 	"run_as":                    "user",
+	"run_as_user":               "user",
+	"become_user":               "user",
+	"chdir":                     "cwd",
+	"working_dir":               "cwd",
 	"username":                  "user",
 	"depends_on":                "after",
 	"needs":                     "after",
@@ -99,6 +104,9 @@ var keySynonyms = map[string]string{
 // missingKeyEffects says what happens to a job that lacks a key. The warning about a misspelled key includes this text.
 // Only keys that affect when, where or how a job runs are listed.
 var missingKeyEffects = map[string]string{
+	"cwd":               "the command runs in the user's home",
+	"timezone":          "the schedule is in UTC",
+	"after":             "the job doesn't follow another one",
 	"except":            "the job also runs on the days that you meant to skip",
 	"every":             "the job runs at every time of its schedule",
 	"start_within":      "the job starts however late it is",
@@ -136,44 +144,58 @@ var disablingValueByKey = map[string]bool{
 	"disable":  true,
 	"paused":   true,
 	"pause":    true,
+	"suspend":  true,
 }
+
+const indentedJobHint = "write its name at the left margin"
 
 // warnUnknownKey warns about a key that jobs don't have, and guesses what the user meant.
 func (r jobReader) warnUnknownKey(f yamlField) {
-	pos, path := f.key.pos(), r.keyPath(f.name)
 	key := canonicalKey(f.name)
 	r.suspectIndentedJob(f)
-	if triesToDisableJob(f) {
-		hint := "write schedule: never, or pause it: spctl jobs pause"
-		r.warnIgnoredf(pos, path, hint, "%s does nothing: the job still runs", f.name)
-		return
-	}
-	if afterKey := nextJobKeySynonyms[key]; afterKey != "" && f.val.kind == kindString {
-		thisJob, nextJob := r.path, replaceUnprintable(f.val.text) // a job's path is just its name
-		hint := fmt.Sprintf("write in %s: %s: %s", nextJob, afterKey, thisJob)
-		r.warnIgnoredf(pos, path, hint, "%s does nothing: the later job must name the earlier one", f.name)
-		return
+	hint, message, isMisread := "", f.name+" is not a key of a job", true
+	intended := intendedKey(f.name, jobKeys)
+	switch afterKey := nextJobKeySynonyms[key]; {
+	case triesToDisableJob(f):
+		hint, message = "write schedule: never instead, or pause it: spctl jobs pause", f.name+" does nothing: the job still runs"
+	case afterKey != "" && f.val.kind == kindString:
+		hint = fmt.Sprintf("write in %s: %s: %s", replaceUnprintable(f.val.text), afterKey, r.job.Name)
+		message = f.name + " does nothing: the later job must name the earlier one"
+	case slices.Contains(argumentKeys, key):
+		hint = "write the arguments into command"
+	case isJob(f.val) || key == maintenanceKey:
+		hint = indentedJobHint
+	case intended == "":
+		hint, isMisread = "it is kept and shown, and does nothing", false
+	default:
+		hint = "write " + intended + "?"
+		if keySynonyms[key] == "" {
+			hint = suggest.DidYouMean(f.name, jobKeys)
+		}
+		r.suspectMisspelledKey(f, intended)
+
+		// A key that is merged from above may be meant to be overridden. "environment: production" is only a label.
+		other, hasIntended := r.mapping.field(intended)
+		isLabel := intended == "env" && !f.val.isListOrMap() && !strings.Contains(f.val.text, "=")
+		isMisread = hasEffect(intended) && !isLabel && (!hasIntended || other.key.line < r.mapping.line)
+		if !hasIntended && missingKeyEffects[intended] != "" {
+			message += ": " + missingKeyEffects[intended]
+		}
 	}
 
-	hint := "it is kept and shown, and does nothing"
-	if slices.Contains(argumentKeys, key) {
-		hint = "write the arguments into command; " + hint
+	if !isMisread || f.hasDisablingPrefix() {
+		r.warnIgnoredf(f.key.pos(), r.keyPath(f.name), hint, "%s", message)
+		return
 	}
-	intended := keySynonyms[key]
-	if intended != "" {
-		hint = "write " + intended + "? " + hint
-	} else if nearest := suggest.Nearest(f.name, jobKeys); len(nearest) > 0 {
-		hint = suggest.DidYouMean(f.name, jobKeys) + " " + hint
-		intended = nearest[0]
-	}
-	r.suspectMisspelledKey(f, intended)
+	r.markMisread(r.warnIgnoredf(f.key.pos(), r.keyPath(f.name), hint, "%s", message), intended)
+}
 
-	message := f.name + " is not a key of a job"
-	_, hasIntendedKey := r.mapping.field(intended)
-	if !hasIntendedKey && missingKeyEffects[intended] != "" {
-		message += ": " + missingKeyEffects[intended]
+// intendedKey returns the key that name is a synonym of, or else the most similar one of keys, or "".
+func intendedKey(name string, keys []string) string {
+	if synonym := keySynonyms[canonicalKey(name)]; synonym != "" {
+		return synonym
 	}
-	r.warnIgnoredf(pos, path, hint, "%s", message)
+	return append(suggest.Nearest(name, keys), "")[0]
 }
 
 // findKeySynonym returns the first field of m whose name is a synonym of key.
@@ -190,5 +212,9 @@ func findKeySynonym(m *yamlValue, key string) (yamlField, bool) {
 // enabled: false.
 func triesToDisableJob(f yamlField) bool {
 	disablingValue, ok := disablingValueByKey[canonicalKey(f.name)]
-	return ok && f.val.kind == kindBool && f.val.boolVal == disablingValue
+	value := resolveScalar(f.val.text) // also if it is quoted
+	if f.val.text == "0" || f.val.text == "1" {
+		value = yamlScalar{kind: kindBool, boolVal: f.val.text == "1"}
+	}
+	return ok && value.kind == kindBool && value.boolVal == disablingValue
 }

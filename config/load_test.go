@@ -360,16 +360,13 @@ func TestProblemMessages(t *testing.T) {
 				"write timezone: Europe/Bucharest for local time)"},
 		{jobYAML("excpt: holidays"),
 			"x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant " +
-				"to skip (did you mean except? it is kept and shown, and does nothing)"},
+				"to skip (did you mean except?)"},
 		{jobYAML("ulimit: 5"),
-			"x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? " +
-				"it is kept and shown, and does nothing)"},
+			"x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits?)"},
 		{jobYAML("limit: 5\nlimits: {nofile: 5}"),
-			"x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, " +
-				"and does nothing)"},
+			"x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits?)"},
 		{jobYAML("comand: x"),
-			"x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and " +
-				"shown, and does nothing)"},
+			"x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command?)"},
 		{jobYAML("user: on"),
 			"x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
 		{"saltpeter_config: {join: [a]}",

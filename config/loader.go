@@ -94,6 +94,7 @@ func (p *parsedFile) parseYAMLFile(src *sourceFile) {
 			p.hasContent = true // the file has text, but none of it could be parsed
 		} else {
 			p.notef(filePos, "", "", "the file is empty")
+			p.suspectBlankFile(src)
 		}
 		return
 	}
@@ -219,6 +220,8 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	l.promoteLegacyNotesToWarnings()
 	out.Problems = l.problems
 	out.suspects = l.suspects
+	out.RunnerNotes = l.runnerNotes
+	out.isLegacy = l.isLegacy
 	return out
 }
 

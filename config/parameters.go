@@ -163,10 +163,10 @@ func (r jobReader) warnIfEnvIsNotPassed() {
 	case !ok || len(dropped) == 0:
 		return
 	case len(dropped) == len(r.job.Env):
-		r.warnIgnored(f, hint,
-			"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
+		r.markMisread(r.warnIgnored(f, hint,
+			"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper()), "use_wrapper", "shell")
 	default:
-		r.warnIgnored(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
-			r.keyThatDisabledWrapper(), replaceUnprintable(strings.Join(dropped, ", ")))
+		r.markMisread(r.warnIgnored(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
+			r.keyThatDisabledWrapper(), replaceUnprintable(strings.Join(dropped, ", "))), "use_wrapper", "shell")
 	}
 }

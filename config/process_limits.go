@@ -104,8 +104,8 @@ func (r *mapReader) readProcessorLimit(f yamlField) int64 {
 	}
 
 	if words != "" && !processorUnit.MatchString(words) {
-		r.warnIgnored(f, "write cpus: "+number,
-			"is read as a number of processors, and the text after the number is ignored")
+		r.markMisread(r.warnIgnored(f, "write cpus: "+number,
+			"is read as a number of processors, and the text after the number is ignored"))
 	}
 	return int64(cpus * 1000)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
@@ -19,6 +20,7 @@ type mapReader struct {
 	used    []string // the keys that have been looked up
 	// secret is true if the values may contain a password. Problems then name only the key, and omit the source line.
 	secret bool
+	owner  *textOwner // nil unless the mapping belongs to a job or to the settings
 }
 
 func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReader {
@@ -55,7 +57,9 @@ func (r *mapReader) requireKey(key, hint string) (yamlField, bool) {
 func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
 	mapping := r.normalizeKeySpelling(f.val, path, sets.Of(validKeys))
-	return newMapReader(r.problemReport, mapping, path)
+	nested := newMapReader(r.problemReport, mapping, path)
+	nested.owner = r.owner
+	return nested
 }
 
 // forEachUnknownKey calls fn for every key of the mapping that has not been looked up.
@@ -91,23 +95,29 @@ func unknownKeyHint(name string, known []string) string {
 	return "leave it out"
 }
 
-// requiredKeys holds the keys that must not be empty in a job. Leaving any other key empty causes only a warning.
+// requiredKeys holds the keys that must not be empty in a job.
 var requiredKeys = sets.Of(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
 func (r *mapReader) warnEmptyKeys() {
 	for _, f := range r.mapping.fields {
-		isKnownAndEmpty := slices.Contains(r.used, f.name) && f.val.kind == kindNull
-		if !isKnownAndEmpty || requiredKeys[f.name] { // an empty required key gets an error elsewhere
+		// Unlike null, nothing at all is seldom meant. But the items of a list may all have been commented out.
+		isLost := f.val.text == "" && !f.val.isListOrMap() && hasEffect(f.name) && !slices.Contains(listKeys, f.name)
+		isEmpty := f.val.kind == kindNull || (isLost && missingKeyEffects[f.name] != "")
+		if !isEmpty || !slices.Contains(r.used, f.name) || requiredKeys[f.name] { // those get an error elsewhere
 			continue
 		}
 		hint := "leave it out, or write a value"
 		if f.val.text != "" { // the user wrote null or ~, and may have meant that as text
 			hint += ": '" + f.val.text + "' in quotes is the text"
 		}
-		r.warnIgnored(f, hint, "is empty, and is treated as not set")
+		if warning := r.warnIgnored(f, hint, "is empty, and is treated as not set"); isLost {
+			r.markMisread(warning)
+		}
 	}
 }
+
+var listKeys = []string{"env", "parameters", "notify", "notify_output"}
 
 // valuePos returns the source position of the field's value. If the mapping may contain a password, the position is
 // marked so that error messages don't show the source line.
@@ -124,13 +134,13 @@ func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 }
 
 // warn adds a warning at the value of f.
-func (r *mapReader) warn(f yamlField, hint, format string, args ...any) {
-	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
+func (r *mapReader) warn(f yamlField, hint, format string, args ...any) saltpeter.Problem {
+	return r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // warnIgnored adds a warning that the value of f has no effect.
-func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) {
-	r.warnIgnoredf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
+func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) saltpeter.Problem {
+	return r.warnIgnoredf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // noteLegacyDifference adds a note that the Python Saltpeter handled the value of f differently.

@@ -36,7 +36,10 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 		return ok
 	}
 	if f.val.kind != kindMap || !slices.ContainsFunc(rebootKeys, hasKey) {
-		r.warnIgnored(f, rebootHint, "is ignored, because it names no command: no machine will reboot")
+		warning := r.warnIgnored(f, rebootHint, "is ignored, because it names no command: no machine will reboot")
+		if !f.val.isEmptyOrFalse() {
+			r.markMisread(warning)
+		}
 		return
 	}
 
@@ -49,7 +52,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 		Timeout: sub.readDuration("timeout", defaultRebootTimeout, minRebootTimeout, maxRebootTimeout),
 	}
 	sub.rejectUnknownKeys("reboot", rebootKeys)
-	sub.warnEmptyKeys()
+	sub.checkLostValues()
 	r.rejectOutdentedReboot(f)
 	if j.StopAfter == (saltpeter.MachineLimit{}) {
 		j.StopAfter.Machines = 1
@@ -102,11 +105,8 @@ func (r *mapReader) readRebootCommand(key string, env map[string]string) string 
 		r.reportError(f, "put the whole value in quotes", droppedNegationText)
 	case ok && command == "" && key != "command":
 		r.reportError(f, "write a command, or leave it out", "is empty")
-	case ok && key == "check":
-		r.warnOfHiddenFailure(f, command, "check")
-	}
-	if f, ok := r.lookUpKey(key); ok {
-		r.warnOfShellTraps(f, env)
+	case command != "":
+		r.checkScript(f, script.Parse(f.val.text, env))
 	}
 	return command
 }

@@ -122,7 +122,7 @@ func TestOutdentedRebootIsAnError(t *testing.T) {
 }
 
 func TestCheckThatCannotFailGetsWarning(t *testing.T) {
-	r := loadYAML(jobYAML("batch_size: 1\nreboot: {command: c, check: curl -f localhost | tee log}"))
+	r := loadYAML(jobYAML("batch_size: 1\nreboot: {command: c, check: curl -f localhost | grep up | tee log}"))
 
 	if got := problemsAtPath(r, "j.reboot.check"); !strings.Contains(got, "even if curl fails") {
 		t.Errorf("problems = %q, want a warning about the pipe", got)

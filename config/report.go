@@ -28,6 +28,8 @@ type problemReport struct {
 	seen     map[problemDedupKey]bool                  // the problems added so far, for detecting duplicates
 	repeats  map[similarProblemKey]similarProblemCount // the number of problems at each YAML key
 	suspects []suspectedTypo
+	// runnerNotes is for [Result.RunnerNotes].
+	runnerNotes []saltpeter.Problem
 
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
@@ -45,19 +47,21 @@ type problemDedupKey struct {
 
 // errorf adds an error at pos. path names the YAML key, such as "backup.targets", and hint suggests a fix. Both may be
 // empty.
-func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
+func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
+	return r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+// warnf adds a warning. Like the other methods that warn, it returns the warning for [mapReader.markMisread].
+func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
+	return r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
 // warnIgnoredf adds a warning about text that has no effect. A strict check fails on it.
-func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) {
+func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 	problem.Ignored = true
 	r.addProblem(problem)
+	return problem
 }
 
 func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
@@ -84,16 +88,21 @@ func (r *problemReport) promoteLegacyNotesToWarnings() {
 
 // warnPreexistingIssuef adds a warning about a problem that the job would also have in the Python Saltpeter. Users who
 // migrate from that program can then tell that the problem is not new.
-func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
+func (r *problemReport) warnPreexistingIssuef(
+	pos sourcePosition, path, hint, format string, args ...any,
+) saltpeter.Problem {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 	problem.Always = true // the problem is not new
 	r.addProblem(problem)
+	return problem
 }
 
 // addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
 // "backup.targets".
-func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) {
-	r.addProblem(newProblem(level, pos, path, hint, message))
+func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) saltpeter.Problem {
+	problem := newProblem(level, pos, path, hint, message)
+	r.addProblem(problem)
+	return problem
 }
 
 func newProblem(level string, pos sourcePosition, path, hint, message string) saltpeter.Problem {
@@ -149,6 +158,7 @@ func (r *problemReport) merge(other *problemReport) {
 		r.appendOnce(p)
 	}
 	r.suspects = append(r.suspects, other.suspects...)
+	r.runnerNotes = append(r.runnerNotes, other.runnerNotes...)
 	r.errorCount += other.errorCount
 	r.usage.errors = max(r.usage.errors, other.usage.errors) // if the other has stopped reading, so must r
 	r.isLegacy = r.isLegacy || other.isLegacy

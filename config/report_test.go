@@ -31,7 +31,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 		"x.yaml:1:84: warning: j0.group: the group is g (the Python program always took the file's name, x); " +
 			"the same in 999 more places",
 		"x.yaml:1:87: warning: j0.comand: comand is not a key of a job; " +
-			"the same in 999 more places (did you mean command? it is kept and shown, and does nothing)",
+			"the same in 999 more places (did you mean command?)",
 	}
 	if !slices.Equal(got, want) || errorCount != 1000 {
 		t.Errorf("%d errors and %q, want 1000 and %q", errorCount, got, want)

@@ -246,7 +246,7 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 		}
 		s.keyFields[name] = f
 		if input.isNever() && !s.isSwitchedOff() {
-			s.warnIgnored(f, "leave it out", "has no effect: the job has no schedule")
+			s.markMisread(s.warnIgnored(f, "leave it out", "has no effect: the job has no schedule"), "schedule")
 		}
 	}
 

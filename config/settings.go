@@ -75,6 +75,7 @@ func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) 
 
 	r := settingsReader{newMapReader(&l.problemReport, section, configKey), s}
 	s.Written = section.toJSON()
+	r.owner = &textOwner{path: configKey, written: s.Written}
 	l.detectLegacyConfig(section)
 	r.readAll()
 	s.calendars = l.readCalendars(r.mapReader)
@@ -259,7 +260,12 @@ func (r settingsReader) warnUnknownKey(f yamlField) {
 
 	// It may be a top-level section that is indented by mistake.
 	if f.name == notifyKey || f.name == maintenanceKey {
-		r.warnIgnoredf(pos, path, "move it to the left margin, beside "+configKey, "has no effect here")
+		r.markMisread(r.warnIgnoredf(pos, path, "move it to the left margin, beside "+configKey, "has no effect here"))
+		return
+	}
+	if slices.Contains(jobDefiningKeys, f.name) || isJob(f.val) {
+		r.markMisread(r.warnIgnoredf(pos, path, "write the job's name at the left margin, and its keys below it",
+			"%s belongs to a job, and has no effect among the settings", f.name))
 		return
 	}
 

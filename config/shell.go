@@ -1,6 +1,7 @@
 package config
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,12 +31,15 @@ func (r jobReader) readShell() {
 		return
 	}
 
-	// Only warn, because the Python Saltpeter ignored this key, and files written for it may have any value.
-	hint := "allowed: " + strings.Join(shells, ", ")
+	// The Python Saltpeter ignored this key, so files written for it may have any value.
+	hint := "allowed: " + strings.Join(shells, ", ") + "; for another shell, begin the command with a #! line"
 	if suggestion := suggest.DidYouMean(f.val.text, shells); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
-	r.warnIgnored(f, hint, "is ignored: the command is run by /bin/sh")
+	warning := r.warnIgnored(f, hint, "is ignored: it is only for Windows")
+	if f.val.kind == kindString && path.Base(f.val.text) != "sh" {
+		r.markMisread(warning)
+	}
 }
 
 // readUseWrapper reads the "use_wrapper" key, and reports whether the job's command runs under sp_wrapper. That is the
@@ -66,10 +70,10 @@ func (r jobReader) keyThatDisabledWrapper() string {
 	return "use_wrapper: false"
 }
 
-// isAbsolutePath reports whether path is absolute. A Windows path, such as C:\ops, counts only if the job selects a
+// isAbsolutePath reports whether dir is absolute. A Windows path, such as C:\ops, counts only if the job selects a
 // Windows shell with the "shell" key.
-func (r jobReader) isAbsolutePath(path string) bool {
-	return strings.HasPrefix(path, "/") || (r.job.Shell != "" && windowsAbsolutePathPattern.MatchString(path))
+func (r jobReader) isAbsolutePath(dir string) bool {
+	return strings.HasPrefix(dir, "/") || (r.job.Shell != "" && windowsAbsolutePathPattern.MatchString(dir))
 }
 
 // checkWindowsCommand rejects a multi-line command in a job that sets "shell: cmd". Depending on Salt's version, the

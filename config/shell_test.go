@@ -6,11 +6,11 @@ import (
 )
 
 func TestShellProblems(t *testing.T) {
-	const ignored = "warning: is ignored: the command is run by /bin/sh ("
+	const ignored = "warning: is ignored: it is only for Windows ("
 	for _, c := range []struct{ keys, path, want string }{
-		{"shell: /bin/bash", "j.shell", ignored + "allowed: cmd, powershell, pwsh)"},
-		{"shell: true", "j.shell", ignored + "allowed: cmd, powershell, pwsh)"},
-		{"shell: [cmd]", "j.shell", ignored + "allowed: cmd, powershell, pwsh)"},
+		{"shell: /bin/bash", "j.shell", ignored + "allowed: cmd, powershell, pwsh;"},
+		{"shell: true", "j.shell", ignored + "allowed: cmd, powershell, pwsh;"},
+		{"shell: [cmd]", "j.shell", ignored + "allowed: cmd, powershell, pwsh;"},
 		{"shell: PowerShell", "j.shell", ignored + "did you mean"},
 		{"shell: cmd\nuse_wrapper: true", "j.use_wrapper", "error: can't be combined with shell"},
 		{"shell: cmd\nsplay: 1m", "j.splay", "error: needs the wrapper, which does the waiting on each machine " +

@@ -67,8 +67,8 @@ func (r jobReader) readTargetType() string {
 // Unlike wildcards in a string, they are not an error, because earlier versions accepted them.
 func (r jobReader) warnIfListHasWildcards(targets yamlField) {
 	if slices.ContainsFunc(targets.val.list, func(item *yamlValue) bool { return hasWildcards(item.text) }) {
-		r.warn(targets, "write target_type: pillar, and [*] for a literal *",
-			"is matched as a pattern, because target_type: pillar_exact is read as pillar")
+		r.markMisread(r.warn(targets, "write target_type: pillar, and [*] for a literal *",
+			"is matched as a pattern, because target_type: pillar_exact is read as pillar"), "target_type")
 	}
 }
 

@@ -183,11 +183,6 @@ func (p *parsedFile) checkJobName(f yamlField) bool {
 		p.errorf(f.key.pos(), f.name, "", "%v", err)
 		return false
 	}
-	// Other tools hide such entries, but the Python program and earlier versions ran them.
-	if strings.HasPrefix(f.name, ".") {
-		p.warnf(f.key.pos(), f.name, "for a template, move its schedule or targets into the jobs; otherwise rename it",
-			"is a job and runs: a leading dot doesn't make it a template")
-	}
 	if f.name == saltpeter.ExecJob {
 		p.warnf(f.key.pos(), f.name, "rename the job",
 			"spctl exec stores its runs under this name, and won't work while a job uses it")

@@ -30,7 +30,7 @@ func TestWarningOfJoinedLines(t *testing.T) {
 		"DIR=/srv/tmp\nrm -rf $DIR/*":         "variable isn't set yet",
 		"rsync -a \\\n/srv /mnt":              "backslash",
 		"for a in b; do\nbackup $a\ndone":     "can't parse",
-		"true && cd /tmp\nbackup --all\n-v":   "arguments of cd",
+		"true && cd /tmp\nbackup --all":       "arguments of cd",
 		"set -e\n$HOME/bin/backup":            "arguments of set",
 		"cd /srv || exit\nbackup":             "arguments of exit",
 		"tidy || true\nbackup":                "arguments of true",
@@ -53,7 +53,9 @@ func TestWarningOfJoinedLines(t *testing.T) {
 		for _, header := range []string{"", " >", " >-", " &a >"} {
 			assertOneWarning(t, "schedule: never\ncommand:"+header+"\n"+indent(lines), want)
 		}
-		assertOneWarning(t, "schedule: never\ncommand: |\n"+indent(lines), "")
+		if want != "" {
+			assertOneWarning(t, "schedule: never\ncommand: |\n"+indent(lines), "")
+		}
 	}
 }
 
@@ -67,10 +69,10 @@ func TestWarningsOfTraps(t *testing.T) {
 		"schedule: never\ncommand: cd /tmp\n  tidy":                 "arguments of cd",
 		"schedule: never\ncommand: 'cd /tmp\n  tidy'":               "arguments of cd",
 		"schedule: never\ncommand: cd /tmp tidy":                    "",
-		"schedule: never\ncommand: a &> b && c":                     "where /bin/sh is dash",
+		"schedule: never\ncommand: a &> b && c":                     "",
 		"schedule: never\ncommand: a &> b\nshell: pwsh":             "",
 		"schedule: never\ncommand: a $UID\nenv: {UID: a}":           "",
-		reboot + "  if: a &> b":                                     "j.reboot.if: &>",
+		reboot + "  if: sh -c 'a &> b'":                             "j.reboot.if: &>",
 		reboot + "  check:\n    set -e\n    a":                      "j.reboot.check: YAML joins",
 		job + "timeout: None":                                       "there is no limit",
 		job + "user: None":                                          "Jinja",

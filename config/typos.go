@@ -2,14 +2,13 @@ package config
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/jsonkeys"
 	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
@@ -22,6 +21,8 @@ import (
 type activeConfig struct {
 	*saltpeter.Revision
 	definition func(saltpeter.Digest) (*saltpeter.Job, bool)
+	// removedJobs returns the written keys of the first active jobs that the files no longer have.
+	removedJobs func() []map[string]json.RawMessage
 }
 
 // jobDigest returns the digest of the named job's definition, or false if there is no such job.
@@ -47,9 +48,12 @@ func (r *Result) removesJob(active *activeConfig, name string) bool {
 	return isActive && !isDefined
 }
 
-// writtenKeys returns the values in a mapping that was stored as the user wrote it.
+// writtenKeys returns the values in a mapping as the user wrote it. Storing a job escapes characters such as &, so they
+// are always escaped here, and equal values have equal bytes.
 func writtenKeys(written json.RawMessage) (values map[string]json.RawMessage) {
-	_ = json.Unmarshal(written, &values) // anything but a mapping has no keys
+	var escaped bytes.Buffer
+	json.HTMLEscape(&escaped, written)
+	_ = json.Unmarshal(escaped.Bytes(), &values) // anything but a mapping has no keys
 	return values
 }
 
@@ -60,38 +64,92 @@ type suspectedTypo struct {
 	hidesMaintenance bool
 }
 
-// CheckAgainst returns r with an error for each ignored word that would switch off a part of the active configuration.
-// definition looks up the active jobs. CheckAgainst returns r itself if there is no such word, and never modifies r.
+// maxSuspectErrors limits the errors that CheckAgainst adds. Further misread text keeps its warnings.
+const maxSuspectErrors = 1000
+
+// CheckAgainst returns r with an error for each new piece of misread text, and for each ignored word that would switch
+// off a part of the active configuration. definition looks up the active jobs. CheckAgainst returns r itself if there is
+// no such error, and never modifies r.
 func (r *Result) CheckAgainst(
 	revision *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
 ) *Result {
-	active := &activeConfig{revision, definition}
+	if r.Digest != "" && r.Digest == revision.FilesDigest {
+		return r
+	}
+	active := &activeConfig{Revision: revision, definition: definition}
+	active.removedJobs = sync.OnceValue(func() []map[string]json.RawMessage { return r.findRemovedJobs(active) })
+
+	// An error takes the place of the warnings at its position.
 	checked := *r
-	checked.suspects = nil
-	checked.Problems = slices.Clone(r.Problems)
-	reported := make(map[string]bool) // thousands of jobs may name the same channel
+	checked.suspects, checked.Problems = nil, nil
+	placeOf := func(p saltpeter.Problem) problemDedupKey {
+		return problemDedupKey{file: p.File, line: p.Line, col: p.Col}
+	}
+	reported := make(map[problemDedupKey]bool)
 	for _, s := range r.suspects {
-		if reported[s.problem.Message] || !s.switchesOff(active, r) {
+		message := problemDedupKey{message: s.problem.Message} // thousands of jobs may name the same channel
+		isReported := reported[placeOf(s.problem)] || reported[message] || len(checked.Problems) >= maxSuspectErrors
+		if (isReported && !s.hidesMaintenance) || !s.switchesOff(active, r) {
 			continue
 		}
-		reported[s.problem.Message] = true
-		checked.Problems = append(checked.Problems, s.problem)
 		checked.MaintenanceWhole = checked.MaintenanceWhole && !s.hidesMaintenance
+		if !isReported {
+			reported[placeOf(s.problem)] = true
+			reported[message] = s.problem.Level == LevelError
+			s.problem.Level = LevelError
+			checked.Problems = append(checked.Problems, s.problem)
+		}
 	}
-	if len(reported) == 0 {
+	if len(checked.Problems) == 0 {
 		return r
+	}
+	for _, p := range r.Problems {
+		if p.Level == LevelError || !reported[placeOf(p)] {
+			checked.Problems = append(checked.Problems, p)
+		}
 	}
 	sortProblems(checked.Problems)
 	checked.updateCounts()
 	return &checked
 }
 
+// maxRemovedJobs limits the search for lost names. A slip doesn't remove more jobs than that.
+const maxRemovedJobs = 20
+
+func (r *Result) findRemovedJobs(active *activeConfig) (removed []map[string]json.RawMessage) {
+	for _, j := range active.Jobs {
+		if !r.removesJob(active, j.Name) || len(removed) == maxRemovedJobs {
+			continue
+		}
+		if job, ok := active.job(j.Name); ok && len(job.Written) > 0 {
+			removed = append(removed, writtenKeys(job.Written))
+		}
+	}
+	return removed
+}
+
+// suspect records a problem that becomes an error if isError returns true.
+func (r *problemReport) suspect(problem saltpeter.Problem, isError func(*activeConfig, *Result) bool) {
+	r.suspects = append(r.suspects, suspectedTypo{problem: problem, switchesOff: isError})
+}
+
 // suspectTypo records ignored text at pos, which becomes an error if switchesOff returns true.
 func (r *problemReport) suspectTypo(
 	pos sourcePosition, path, hint, message string, switchesOff func(*activeConfig, *Result) bool,
 ) {
-	problem := newProblem(LevelError, pos.redacted(), path, hint, replaceUnprintable(message))
-	r.suspects = append(r.suspects, suspectedTypo{problem: problem, switchesOff: switchesOff})
+	r.suspect(newProblem(LevelError, pos.redacted(), path, hint, replaceUnprintable(message)), switchesOff)
+}
+
+// suspectBlankFile records that a file has neither keys nor comments, as after a template that has failed.
+func (r *problemReport) suspectBlankFile(src *sourceFile) {
+	if slices.ContainsFunc(src.lines, func(line string) bool { return strings.Contains(line, "#") }) {
+		return
+	}
+	name := src.name
+	r.suspectTypo(sourcePosition{src: src}, "", "to remove its jobs, delete the file, or write a comment into it",
+		name+" is blank, as if writing it had failed",
+		func(active *activeConfig, _ *Result) bool { return slices.Contains(active.Files, name) })
+	r.suspects[len(r.suspects)-1].hidesMaintenance = true
 }
 
 // jobDefiningKeys lists the keys that decide whether a top-level entry is a job.
@@ -102,7 +160,7 @@ var jobDefiningKeys = append([]string{"schedule", "after", "after_failure", "com
 func (r *problemReport) suspectMisspelledJob(f yamlField) {
 	missing := missingKeys(f.val, jobDefiningKeys...)
 	for _, field := range f.val.fields {
-		intended := append(suggest.Nearest(field.name, missing), keySynonyms[canonicalKey(field.name)])[0]
+		intended := intendedKey(field.name, missing)
 		if jobKeySet()[field.name] || !slices.Contains(missing, intended) {
 			continue
 		}
@@ -110,6 +168,15 @@ func (r *problemReport) suspectMisspelledJob(f yamlField) {
 			"write "+intended+"; to stop the job, write schedule: never or delete it",
 			"would remove the active job "+f.name+": "+field.name+" is not a key of a job",
 			func(active *activeConfig, files *Result) bool { return files.removesJob(active, f.name) })
+
+		// The Python Saltpeter's jobs have no "schedule", so a new entry with a word for it is meant to run.
+		isTemplate := f.hasDisablingPrefix() || f.val.isMergeSource || field.hasDisablingPrefix()
+		if !isTemplate && len(missingJobKeys(f.val)) == 0 && !slices.Contains(requiredScheduleFields, intended) &&
+			len(missingKeys(f.val, requiredScheduleFields...)) == len(requiredScheduleFields) {
+			r.markMisreadEntry(newProblem(LevelWarning, field.key.pos(), joinPath(f.name, field.name),
+				"write "+intended+"; to keep the entry without a job, begin its name with a dot",
+				replaceUnprintable(f.name+" would never run: "+field.name+" is not a key of a job")))
+		}
 		return
 	}
 }
@@ -133,37 +200,36 @@ func (r jobReader) suspectMisspelledKey(f yamlField, intended string) {
 		})
 }
 
-// suspectLostName records that a job repeats its command or function. If that is new while an active job is gone, the
-// line with that job's name was probably lost.
+// suspectLostName records that a job may consist of two entries, because it repeats a key or is also a template. If it
+// has just gained all the keys of a job that is gone, the line with that job's name was lost.
 func (r jobReader) suspectLostName() {
-	job := r.job
-	for _, key := range []string{"command", "function"} {
-		f, _ := r.mapping.field(key)
-		if f.firstVal == nil {
-			continue
-		}
-		first := strings.TrimSpace(f.firstVal.text)
-		r.suspectTypo(f.key.pos(), r.keyPath(key),
-			"restore the job's name above; to remove a job, delete all its lines",
-			"would remove an active job, and run its "+key+" as "+job.Name+": "+key+" is written twice",
-			func(active *activeConfig, files *Result) bool {
-				ranFirst := func(name string) bool {
-					before, isActive := active.job(name)
-					return isActive && strings.TrimSpace(cmp.Or(before.Function, before.Command)) == first &&
-						len(jsonkeys.Differing(before.Written, job.Written)) > 0
-				}
-				var removed []string
-				for _, j := range active.Jobs {
-					if files.removesJob(active, j.Name) {
-						removed = append(removed, j.Name)
-					}
-				}
-				if _, isActive := active.jobDigest(job.Name); isActive {
-					return len(removed) > 0 && ranFirst(job.Name)
-				}
-				return len(removed) > 1 && slices.ContainsFunc(removed, ranFirst) // one of them was renamed
-			})
+	job, repeatsKey := r.job, r.mapping.repeatsKey
+	if !repeatsKey && !r.mapping.isMergeSource {
+		return
 	}
+	r.suspectTypo(r.mapping.pos(), job.Name, "restore that job's name; to remove a job, delete all its lines",
+		"would remove an active job, and add its keys to "+job.Name,
+		func(active *activeConfig, _ *Result) bool {
+			var before json.RawMessage
+			if activeJob, isActive := active.job(job.Name); isActive {
+				before = activeJob.Written
+			}
+			return slices.ContainsFunc(active.removedJobs(), func(removed map[string]json.RawMessage) bool {
+				isRenamed := len(writtenKeys(job.Written)) == len(removed) && (!repeatsKey || len(active.removedJobs()) == 1)
+				return hasAllKeys(job.Written, removed) && !hasAllKeys(before, removed) && (before != nil || !isRenamed)
+			})
+		})
+}
+
+// hasAllKeys reports whether a stored mapping has all the given keys, with the same values.
+func hasAllKeys(written json.RawMessage, keys map[string]json.RawMessage) bool {
+	values := writtenKeys(written)
+	for key, value := range keys {
+		if !bytes.Equal(values[key], value) {
+			return false
+		}
+	}
+	return true
 }
 
 // suspectIndentedJob records that a job ignores its key f. If f is new, and an active job of that name is gone, then

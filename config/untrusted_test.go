@@ -18,7 +18,7 @@ func repeatNumbered(format string, n int) string {
 
 func TestUntrustedFilesGetFewMessagesAndTheSameVerdict(t *testing.T) {
 	const n = 6000
-	harmless := repeatNumbered("j%d: {schedule: never, targets: a, command: 'pg_dump db | gzip'}\n", n)
+	harmless := repeatNumbered("j%d: {schedule: never, targets: a, command: 'dump | gzip; rm a'}\n", n)
 	for name, text := range map[string]string{
 		"errors in jobs":          repeatNumbered("j%d: {schedule: x, targets: a, command: c}\n", n),
 		"errors at the top level": repeatNumbered("j%d: 1\n", n),

@@ -17,6 +17,7 @@ type yamlValue struct {
 	list          []*yamlValue // a list's items
 	fields        []yamlField  // a mapping's fields in order, with unique keys
 	isMergeSource bool         // another mapping merges this one with <<
+	repeatsKey    bool         // a mapping has a key, or <<, more than once
 	isAliased     bool         // an alias refers to this value
 
 	src     *sourceFile

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // This file runs jobs without the wrapper. Salt then executes the job's command itself, so publishing twice could run
@@ -110,6 +111,9 @@ func isDefinitelyNotPublished(err error) bool {
 // contains the command, so anyone who can see Salt's jobs can read it.
 func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	command := shellCommandLine(job.Shell, job.Command)
+	if job.Shell == "" {
+		command = script.CommandLine(command, job.Env)
+	}
 	kwargs := map[string]any{
 		"cmd":             command,
 		"redirect_stderr": true,

@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/script"
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
@@ -59,6 +60,9 @@ func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) ap
 	out.Written = status.Job.Written // the user's YAML, converted to JSON
 	if s.MasksHeartbeatURLs {
 		out.Written = settingsview.MaskHeartbeatURL(out.Written, api.Masked)
+	}
+	if job := status.Job; job.Function == "" && job.Shell == "" {
+		out.RunsWith = script.RunnerOf(job.Command, job.Env).String()
 	}
 	out.Source = s.service.Node.Source(status.Job.Name, status.Digest)
 	return out

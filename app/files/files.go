@@ -150,7 +150,11 @@ func (f *Files) setLatestFiles(r *config.Result) {
 
 // adaptFilesTo returns the files as they would replace the active revision. The caller must hold stateMu.
 func (f *Files) adaptFilesTo(active *saltpeter.Revision) *config.Result {
-	return keepStoredCalendars(f.unchecked.CheckAgainst(active, f.Definition), active, f.Definition)
+	files := f.unchecked
+	if files.Digest == "" || files.Digest != f.state.LastActive {
+		files = files.CheckAgainst(active, f.Definition)
+	}
+	return keepStoredCalendars(files, active, f.Definition)
 }
 
 // replaceLatest stores r as the latest files, and wakes the goroutines that wait for a change. The caller must hold

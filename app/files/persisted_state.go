@@ -32,6 +32,9 @@ type persistedConfigBaseline struct {
 	// Over is the digest of the files that were active when this node's files last changed, or "" if that is unknown.
 	// Unlike the baseline, those files need not have matched this node's. [Files.BaseDigest] returns it.
 	Over string `json:"over"`
+	// LastActive is the digest of this node's files when they were last active. Those files are no edit, and so must
+	// load even after a restore has brought back older jobs.
+	LastActive string `json:"last_active,omitempty"`
 	// Pushed is set if the last active configuration that this node saw was pushed by a user. The node then takes its
 	// listen addresses from the pushed settings instead of its own files.
 	Pushed bool `json:"pushed,omitempty"`
@@ -137,6 +140,7 @@ func (f *Files) diffOrUpdateBaseline(c *configComparison) (baselineUpdated bool,
 
 	if c.files.Digest == c.active.FilesDigest {
 		f.state.Holds = activeDigests
+		f.state.LastActive = c.files.Digest
 		return true, nil
 	}
 	baseline := f.state.Holds

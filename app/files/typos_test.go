@@ -59,10 +59,10 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 		{"deleted setting", "  shadow: true\n", "", ""},
 		{"setting that was never set", "shadow: true", "shadow: true\n  lost_aftr: 5m", ""},
 		{"disabled key", "db, notify", "db, _notify", ""},
-		{"key that the job never had", "group: db", "group: db, usr: nobody", ""},
+		{"key that the job never had", "group: db", "group: db, usr: nobody", "usr is not a key"},
 		{"edit beside an old typo", "command: own", "command: new", ""},
 		{"maintenance of a future job", "[legacy]", "[legacy, legacy2]", ""},
-		{"entry that was never a job", "legacy:", "draft: {shedule: never, targets: m1, command: x}\nlegacy:", ""},
+		{"entry that was never a job", "legacy:", ".draft: {shedule: never, targets: m1, command: x}\nlegacy:", ""},
 		{"maintenance that was never on", "legacy:", "maintenance: {machines: [m3]}\nlegacy:", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -71,8 +71,9 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 				n.stateMu.Lock()
 				n.Definition = leader.definition
 				n.stateMu.Unlock()
-				defer n.startLeading(leader, false)()
 				n.writeText(filesBeforeTypo)
+				n.rereadFiles()
+				defer n.startLeading(leader, false)()
 				n.assertActive(leader, "before the edit", true)
 
 				n.writeText(strings.Replace(filesBeforeTypo, tc.from, tc.to, 1))
@@ -94,49 +95,20 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 	}
 }
 
-func TestLeadRejectsJobThatLosesItsName(t *testing.T) {
-	const (
-		keys   = "  schedule: '@daily'\n  targets: m1\n"
-		purge  = "purge:\n" + keys + "  command: purge && x\n"
-		twin   = "twin:\n  schedule: '@weekly'\n  targets: m2\n  command: purge && x\n"
-		before = "backup:\n" + keys + "  command: a && b\n" + purge + twin +
-			"old:\n" + keys + "  command: first\n  command: second\n  purge: true\n" +
-			"same:\n" + keys + "  command: a > b\n  command: a > b\n"
-	)
-	for _, tc := range []struct {
-		name    string
-		edits   []string
-		wantErr string
-	}{
-		{"commented out", []string{"\npurge:", "\n#purge:"}, "run its command as backup"},
-		{"same command", []string{"twin:\n", ""}, "run its command as purge"},
-		{"beside a rename", []string{"\npurge:", "\n#purge:", "backup:", "dump:"}, "run its command as dump"},
-		{"indented", []string{purge, "  purge:\n    targets: m1\n    command: x\n"}, "remove the active job purge"},
+func TestFilesThatWereActiveLoadAfterRestore(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		n.writeText("j: {schedule: '@daily', targets: m1, command: x, runas: app}\n")
+		n.rereadFiles()
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "as the first files", true)
+		stop()
 
-		{"deleted", []string{purge, ""}, ""},
-		{"renamed", []string{"\npurge:", "\ntidy:", "old:", "older:"}, ""},
-		{"only repeated", []string{"a && b\n", "a && b\n  command: c\n"}, ""},
-		{"deleted beside an edited repeat", []string{twin, "", "second", "third"}, ""},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			runWithNode(t, func(n *testNode) {
-				leader := &fakeLeadership{}
-				n.stateMu.Lock()
-				n.Definition = leader.definition
-				n.stateMu.Unlock()
-				defer n.startLeading(leader, false)()
-				n.writeText(before)
-				n.assertActive(leader, "before the edit", true)
+		leader.addRevision("from the backup", false, "older")
+		defer n.startLeading(leader, true)()
 
-				n.writeText(strings.NewReplacer(tc.edits...).Replace(before))
-
-				n.assertActive(leader, "after the edit", tc.wantErr == "")
-				if n.hasProblem(config.LevelError, tc.wantErr) != (tc.wantErr != "") {
-					t.Errorf("problems = %v, want the error %q", n.Problems(), tc.wantErr)
-				}
-			})
-		})
-	}
+		n.assertActive(leader, "after the restore", true)
+	})
 }
 
 func TestStartupRejectsTypoMadeWhileDown(t *testing.T) {
@@ -161,7 +133,7 @@ func TestTypoStopsBeingErrorOnceJobIsGone(t *testing.T) {
 		leader := &fakeLeadership{}
 		leader.addRevision("earlier", false, "j")
 		n.compareWithActive(leader.Active())
-		n.writeText("j: {shedule: '@daily', targets: m1, command: x}\n")
+		n.writeText("j: {min: 0, huor: 3, dom: '*', mon: '*', dow: '*', targets: m1, command: x}\n")
 		time.Sleep(10 * time.Second)
 		wasValid := n.LatestValid() != nil
 

@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 	"github.com/syscollective/saltpeter/internal/saltargs"
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 // A wrapper is the program that runs commands on a machine. Within one run, that machine is called a target. The
@@ -222,7 +223,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		Run:             run.ID,
 		Job:             run.Job,
 		Machine:         target.Machine,
-		Command:         job.Command,
+		Command:         script.CommandLine(job.Command, job.Env),
 		User:            job.User,
 		Cwd:             job.Cwd,
 		Env:             commandEnv(run, job),
@@ -247,7 +248,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 	// Command is replaced by one that fails. A current wrapper runs Function or Script instead.
 	if job.Function != "" {
 		spec.Function = job.Function
-		spec.FailsOnFalse = job.Reboot != nil // only a clear success may take a machine down
+		spec.FailsOnFalse = true
 		spec.Command = saltpeter.TooOldCommand
 	} else if len(spec.Secrets) > 0 || len(spec.Limits) > 0 {
 		spec.Script = spec.Command

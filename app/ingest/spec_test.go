@@ -1,6 +1,8 @@
 package ingest
 
 import (
+	"cmp"
+	"os/exec"
 	"reflect"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/test/fields"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // launchTick activates job, launches one of its ticks on machine "m", and returns the request of that machine's
@@ -93,7 +96,7 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 	})
 }
 
-// An older wrapper must not run a job whose keys it doesn't know, and False must not lead to a reboot.
+// An older wrapper must not run a job whose keys it doesn't know, and False must not count as a success.
 func TestSpecFailsWhereItMust(t *testing.T) {
 	reboot := &saltpeter.Reboot{Command: "reboot", Timeout: time.Minute}
 	tests := []struct {
@@ -104,7 +107,7 @@ func TestSpecFailsWhereItMust(t *testing.T) {
 		{"command", func(*saltpeter.Job) {}, false, false},
 		{"secrets", func(j *saltpeter.Job) { j.Secrets = map[string]saltpeter.Secret{"A": {File: "/a"}} }, true, false},
 		{"limits", func(j *saltpeter.Job) { j.Limits = saltpeter.Limits{"nofile": 64} }, true, false},
-		{"function", func(j *saltpeter.Job) { j.Function = "test.ping" }, true, false},
+		{"function", func(j *saltpeter.Job) { j.Function = "test.ping" }, true, true},
 		{"function and reboot", func(j *saltpeter.Job) { j.Function, j.Reboot = "test.ping", reboot }, true, true},
 	}
 
@@ -176,4 +179,29 @@ func TestSpecOfRebootStep(t *testing.T) {
 			t.Errorf("spec = %+v, want the step's command and limits, and no key or slot", spec)
 		}
 	})
+}
+
+func TestSpecOfPipeFailsWithItsFirstProgram(t *testing.T) {
+	testenv.RequireProgram(t, "bash")
+	for name, limits := range map[string]saltpeter.Limits{"plain": nil, "with limits": {"nofile": 64}} {
+		t.Run(name, func(t *testing.T) {
+			var line string
+			synctest.Test(t, func(t *testing.T) {
+				store, leader := newTestLeader(t, nil)
+				job := apptest.NewJob("j")
+				job.Command, job.Limits = "/no/such/dump | cat && echo deleting", limits
+				grant, err := leader.Start(t.Context(), launchTick(store, job))
+				if err != nil || !grant.Granted {
+					t.Fatalf("Start = %+v, %v, want a grant", grant, err)
+				}
+				line = cmp.Or(grant.Spec.Script, grant.Spec.Command)
+			})
+
+			out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", line).Output()
+
+			if err == nil || len(out) > 0 {
+				t.Errorf("got the output %q and the error %v, want only an error", out, err)
+			}
+		})
+	}
 }

@@ -103,11 +103,12 @@ func (c *cli) checkPaths(ctx context.Context, paths []string, opts checkOptions)
 func (c *cli) checkDirectory(ctx context.Context, dir string, opts checkOptions) (*config.Result, error) {
 	info, err := os.Stat(dir)
 	isDir := err == nil && info.IsDir()
-	load := config.LoadFile
+	var result *config.Result
 	if isDir {
-		load = config.Load
+		result = config.Load(dir).CheckAlone()
+	} else {
+		result = config.LoadFile(dir)
 	}
-	result := load(dir)
 	c.checkCertificate(result)
 
 	ctx, cancel := c.requestContext(ctx)

@@ -17,7 +17,7 @@ func TestConfigCheckReadsAnyNamedFile(t *testing.T) {
 		{"new version of a file", "__salt.tmp.x1", job, 0, "1 job in 1 file: no problems"},
 		{"invalid new version", "__salt.tmp.x1", job + job, exitInvalidConfig, "__salt.tmp.x1:2:1: error"},
 		{"empty", "__salt.tmp.x1", "", exitInvalidConfig, "empty"},
-		{"mistaken extension", "more.yml", job, 0, "rename it to more.yaml"},
+		{"mistaken extension", "more.yml", job, 8, "rename it to more.yaml"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Chdir(t.TempDir())

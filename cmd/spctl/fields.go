@@ -14,7 +14,7 @@ func (c *cli) printFields(fields []field) {
 		label := c.colorize(faint, fmt.Sprintf("%-10s", f.label))
 		switch {
 		case f.value == "":
-		case c.termWidth > 0 && (f.label == "Command" || f.label == "Function"): // keep the lines as they were written
+		case f.label == "Command" || f.label == "Function": // keep the lines as they were written
 			for line := range strings.SplitSeq(strings.TrimRight(f.value, "\n"), "\n") {
 				c.stdoutVerbatim(label + " " + printable(line) + "\n")
 				label = strings.Repeat(" ", displayWidth(label))

@@ -132,7 +132,7 @@ func encodeImportedJobs(dir string, jobs []crontab.Job) (files []config.File, _ 
 	}
 
 	existing, _ := config.ReadDir(dir) // their settings apply to the new jobs; their errors don't concern the import
-	for _, p := range config.Parse(append(existing, files...)).Problems {
+	for _, p := range config.Parse(append(existing, files...)).CheckAlone().Problems {
 		if p.Level == config.LevelError && jobsByFile[p.File] != nil {
 			return nil, saltpeter.Errorf(saltpeter.CodeConfig, "nothing was written, because of %s", p)
 		}

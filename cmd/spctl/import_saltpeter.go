@@ -83,7 +83,7 @@ func (c *cli) classifyJobCompatibility(
 
 	// Assign each problem to its job, which may change the verdict.
 	otherProblems = []saltpeter.Problem{}
-	for _, p := range result.Problems {
+	for _, p := range slices.Concat(result.Problems, result.RunnerNotes) {
 		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return isProblemUnder(p, j.Name) })
 		if i < 0 {
 			otherProblems = append(otherProblems, p)
@@ -91,7 +91,7 @@ func (c *cli) classifyJobCompatibility(
 		}
 		jobs[i].Why = append(jobs[i].Why, p)
 		// Always marks a warning that applies to the Python Saltpeter too.
-		isDifference := p.Level == config.LevelWarning && !p.Always
+		isDifference := (p.Level == config.LevelWarning && !p.Always) || slices.Contains(result.RunnerNotes, p)
 		if isDifference && jobs[i].Verdict == verdictAsBefore {
 			jobs[i].Verdict = verdictDifferent
 		}

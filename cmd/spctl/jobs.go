@@ -121,6 +121,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
 		commandField(j.Command, j.Function),
+		{"Runs with", j.RunsWith},
 		{"Parameters", parametersLine(j)},
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")},

@@ -4,6 +4,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // This file finds out what a command really runs. The program of interest may follow a prefix command, as in "sudo -u
@@ -11,14 +13,14 @@ import (
 
 // harmlessPrograms lists programs that only print, inspect or filter data. They rarely fail, and little is lost if they
 // do.
-var harmlessPrograms = strings.Fields(`
+var harmlessPrograms = sets.Of(strings.Fields(`
 	echo printf cat tac head tail sort uniq cut tr sed awk gawk mawk grep egrep fgrep zgrep rg wc nl rev paste column
-	fold fmt expand seq yes true false : test [ read cd export exit return set shift local sleep date cal hostname uname
+	fold fmt expand seq yes true : test [ read cd export return set shift local sleep date cal hostname uname
 	whoami id who w last lastlog uptime free df du ls stat file find locate which type ps pgrep top vmstat iostat mpstat
 	sar netstat ss ip ifconfig lsof mount printenv pwd basename dirname realpath readlink history jobs dmesg journalctl
 	crontab getent lsblk sensors md5sum sha1sum sha256sum strings xxd od hexdump base64 bc expr jq shuf tee logger nproc
 	tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm trap wait umask ulimit
-`)
+`))
 
 // prefixCommandSyntax describes the arguments of a prefix command: a program such as nice or sudo that runs another
 // program.
@@ -97,35 +99,38 @@ var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser"
 // nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false
 // if there is no script, or if the script needs no check for hidden failures, as with "bash -o pipefail".
 func nestedShellScript(args []string) (script string, shouldCheck bool) {
-	command := StripPrefixCommands(args)
-	if len(command) > 0 {
-		program := command[0]
-		if program == "ssh" {
-			// A remote command can hide a failure only if it has a pipe.
-			script = strings.Join(sshCommand.extractInnerCommand(command[1:]), " ")
-			return script, strings.Contains(script, "|")
-		}
-		if slices.Contains(harmlessPrograms, program) {
-			return "", false // for example, "echo sh -c …" runs no shell
-		}
+	if command := StripPrefixCommands(args); len(command) > 0 && command[0] == "ssh" {
+		// A remote command can hide a failure only if it has a pipe.
+		script = strings.Join(sshCommand.extractInnerCommand(command[1:]), " ")
+		return script, strings.Contains(script, "|")
+	}
+	i := nestedScriptIndex(args)
+	if i == 0 {
+		return "", false
+	}
+	return args[i], !slices.Contains(args[:i], "pipefail")
+}
+
+// nestedScriptIndex returns the index of SCRIPT in a command such as "bash -c SCRIPT", or 0 if there is none.
+func nestedScriptIndex(args []string) int {
+	if command := StripPrefixCommands(args); len(command) > 0 && harmlessPrograms[command[0]] {
+		return 0 // for example, "echo sh -c …" runs no shell
 	}
 
 	// Search the original arguments, because flock and runuser are both prefix commands and shells.
 	shellIndex := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
 	if shellIndex < 0 {
-		return "", false
+		return 0
 	}
 	shellArgs := args[shellIndex:]
 	for i, arg := range shellArgs {
 		// The option -c may end a group of options, as in "bash -ec SCRIPT".
 		takesScript := arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c"))
 		if takesScript && i+1 < len(shellArgs) {
-			// A shell that is started with pipefail doesn't hide failures.
-			usesPipefail := slices.Contains(shellArgs[:i], "pipefail")
-			return shellArgs[i+1], !usesPipefail
+			return shellIndex + i + 1
 		}
 	}
-	return "", false
+	return 0
 }
 
 func isShortOption(arg string) bool {

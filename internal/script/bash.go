@@ -8,163 +8,154 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Commands run in /bin/sh, which is dash on Debian and Ubuntu. dash rejects some of Bash's syntax, and silently gives
-// another meaning to the rest. This file looks only for syntax that certainly differs, because a finding is a warning.
-
-// Trap is a part of a command that doesn't do what it says.
-type Trap struct {
-	Problem string
-	Fix     string
-}
-
-const useBash = "run the command with bash -c '…'"
-
-// bashBuiltinFixes has the commands that only Bash has, and what to write instead.
-var bashBuiltinFixes = map[string]string{
-	"source": "write . FILE", "pushd": "write cd", "popd": "write cd -", "shopt": useBash, "disown": useBash,
-	"mapfile": useBash, "readarray": useBash, "declare": useBash, "typeset": useBash,
-}
+// /bin/sh is dash on Debian and Ubuntu. dash rejects some of Bash's syntax, and silently gives another meaning to the
+// rest. This file looks only for syntax that certainly differs, so that a command written for dash stays there.
 
 var (
-	bashVariables = []string{"RANDOM", "PIPESTATUS", "HOSTNAME", "UID", "EUID", "SECONDS", "OSTYPE", "BASH_SOURCE"}
-	bracesPattern = regexp.MustCompile(`(^|[^\\])\{([^{}]*,[^{}]*|\w+\.\.\w+)\}`)
+	bashVariables = strings.Fields(`RANDOM PIPESTATUS HOSTNAME UID EUID SECONDS OSTYPE BASH_SOURCE BASHPID EPOCHSECONDS`)
+	// bashCallPattern matches a builtin or an option that only Bash has, in a call's words with a space after each. The
+	// match becomes the name of the syntax.
+	bashCallPattern = regexp.MustCompile(`^(source|pushd|popd|shopt|disown|mapfile|readarray|echo -n?en?|printf -v|` +
+		`read( -\w+)* -\w*[adnstu]|wait -n) `)
+	// bracesPattern excludes quotes, because {\"a\":1,\"b\":2} is meant for dash.
+	bracesPattern = regexp.MustCompile(`(^|[^\\])\{([^{}"]*,[^{}"]*|\w+\.\.\w+(\.\.\d+)?)\}`)
 )
 
-// FindBashSyntax returns the first part of command that dash reads differently from Bash. env has the variables that
-// the command is given.
-func FindBashSyntax(command string, env map[string]string) (trap Trap, found bool) {
-	isUnset := func(name string) bool {
-		_, isGiven := env[name]
-		return slices.Contains(bashVariables, name) && !isGiven && !strings.Contains(command, name+"=")
+// findBashSyntax returns the name and offset of the first part of the command that dash reads differently from Bash.
+// The name is empty if there is none.
+func (c *Command) findBashSyntax() (name string, offset int) {
+	var unset []string // the variables that only Bash would set
+	for _, variable := range bashVariables {
+		if _, isGiven := c.env[variable]; !isGiven && strings.Contains(c.Text, variable) &&
+			!regexp.MustCompile(`\b`+variable+`=|\b(for|read)\b.* `+variable+`\b`).MatchString(c.Text) {
+			unset = append(unset, variable)
+		}
 	}
-	for _, stmt := range parseScript(command) {
-		syntax.Walk(stmt, func(node syntax.Node) bool {
-			if !found {
-				trap = checkBashNode(node, isUnset)
-				found = trap != Trap{}
+	walk(c.stmts, func(node syntax.Node) bool {
+		if name == "" && node != nil {
+			if name = bashSyntaxOf(node, unset); name != "" {
+				offset = offsetOf(node.Pos())
 			}
-			return !found
-		})
-	}
-	return trap, found
+		}
+		return name == ""
+	})
+	return name, offset
 }
 
-func inDash(problem, fix string) Trap { return Trap{problem + " where /bin/sh is dash", fix} }
-
-func onlyInBash(what, fix string) Trap { return inDash(what+" doesn't work", fix) }
-
-// checkBashNode returns the trap in a node itself, if it has one. isUnset says whether dash would lack a variable.
-func checkBashNode(node syntax.Node, isUnset func(name string) bool) Trap {
+// bashSyntaxOf returns the name of Bash's syntax in a node itself, if it has any.
+func bashSyntaxOf(node syntax.Node, unset []string) string {
 	switch n := node.(type) {
 	case *syntax.Redirect:
-		return checkRedirect(n)
+		return bashRedirect(n)
 	case *syntax.CallExpr:
-		return checkCall(n)
+		return bashCall(n)
 	case *syntax.WordIter:
-		return checkBraces(n.Items)
+		return bashBraces(n.Items)
 	case *syntax.ParamExp:
-		return checkParameter(n, isUnset)
+		return bashParameter(n, unset)
 	case *syntax.ArithmExp:
-		return checkArithmetic(n, isUnset)
+		return bashArithmetic(n, unset)
 	case *syntax.TestClause:
-		return onlyInBash("[[ … ]]", "write [ … ], or "+useBash)
-	case *syntax.ArithmCmd, *syntax.LetClause, *syntax.CStyleLoop:
-		return onlyInBash("arithmetic with (( … )) or let", "write $(( … )), or "+useBash)
+		return "[[ … ]]"
+	case *syntax.ArithmCmd, *syntax.CStyleLoop:
+		return "(( … ))"
+	case *syntax.LetClause:
+		return "let"
 	case *syntax.ProcSubst:
-		return onlyInBash(n.Op.String()+"…)", useBash)
+		return n.Op.String() + "…)"
 	case *syntax.DeclClause:
-		if fix := bashBuiltinFixes[n.Variant.Value]; fix != "" {
-			return onlyInBash(n.Variant.Value, fix)
-		}
+		return nameIf(n.Variant.Value == "declare" || n.Variant.Value == "typeset", n.Variant.Value)
 	case *syntax.Assign:
-		if n.Array != nil || n.Index != nil || n.Append {
-			return onlyInBash("an array or +=", useBash)
-		}
+		return nameIf(n.Array != nil || n.Index != nil || n.Append, "an array or +=")
 	case *syntax.BinaryCmd:
-		if n.Op == syntax.PipeAll {
-			return onlyInBash("|&", "write 2>&1 |")
-		}
+		return nameIf(n.Op == syntax.PipeAll, "|&")
+	case *syntax.CaseItem:
+		return nameIf(n.Op != syntax.Break, n.Op.String())
 	case *syntax.FuncDecl:
-		if n.RsrvWord {
-			return onlyInBash("the word function", "write NAME() { … }")
-		}
+		return nameIf(n.RsrvWord, "the word function")
 	case *syntax.SglQuoted:
-		if n.Dollar {
-			return onlyInBash("$'…'", "use printf, or "+useBash)
-		}
+		return nameIf(n.Dollar, "$'…'")
 	case *syntax.CmdSubst:
-		if len(n.Stmts) == 1 && n.Stmts[0].Cmd == nil {
-			return inDash("$(< FILE) is empty", "write $(cat FILE)")
-		}
+		return nameIf(len(n.Stmts) == 1 && n.Stmts[0].Cmd == nil, "$(< FILE)")
 	}
-	return Trap{}
+	return ""
 }
 
-func checkRedirect(r *syntax.Redirect) Trap {
-	switch r.Op {
-	case syntax.RdrAll, syntax.AppAll:
-		return inDash(r.Op.String()+" starts the command in the background and hides its failure",
-			"write "+r.Op.String()[1:]+" FILE 2>&1")
-	case syntax.WordHdoc:
-		return onlyInBash("<<<", "write echo TEXT | COMMAND")
-	case syntax.DplOut:
-		if strings.Trim(r.Word.Lit(), "-0123456789") != "" {
-			return onlyInBash(">& FILE", "write > FILE 2>&1")
-		}
+func nameIf(isBash bool, name string) string {
+	if isBash {
+		return name
 	}
-	return Trap{}
+	return ""
 }
 
-func checkCall(call *syntax.CallExpr) Trap {
-	args := callArgs(call)
+func bashRedirect(r *syntax.Redirect) string {
 	switch {
-	case len(args) < 2 && !slices.Contains(args, "popd"):
-	case bashBuiltinFixes[args[0]] != "":
-		return onlyInBash(args[0], bashBuiltinFixes[args[0]])
-	case args[0] == "echo" && slices.Contains([]string{"-e", "-en", "-ne"}, args[1]):
-		return inDash("echo "+args[1]+" prints its option", "use printf")
-	case (args[0] == "[" || args[0] == "test") && slices.Contains(args, "=="):
-		return onlyInBash("== in a test", "write =")
-	case args[0] == "set" && slices.Contains(args, "pipefail"):
-		return inDash("set -o pipefail can end the command", "run the command with bash -o pipefail -c '…'")
-	case args[0] == "trap" && slices.Contains(args, "ERR"):
-		return onlyInBash("a trap on ERR", useBash)
+	case r.Op == syntax.RdrAll, r.Op == syntax.AppAll, r.Op == syntax.WordHdoc:
+		return r.Op.String()
+	case r.N != nil && len(r.N.Value) > 1:
+		return r.N.Value + r.Op.String() // dash has only the descriptors 0 to 9
+	case strings.HasPrefix(wordText(r.Word), "/dev/tcp/"):
+		return "/dev/tcp"
 	}
-	return checkBraces(call.Args)
+	return nameIf(r.Op == syntax.DplOut && strings.Trim(r.Word.Lit(), "-0123456789") != "", ">& FILE")
 }
 
-func checkBraces(words []*syntax.Word) Trap {
+func bashCall(call *syntax.CallExpr) string {
+	args := callArgs(call)
+	if len(args) == 0 {
+		return ""
+	}
+	isBashSignal := func(arg string) bool { return arg == "ERR" || strings.HasPrefix(arg, "SIG") }
+	switch {
+	case (args[0] == "[" || args[0] == "test") && slices.Contains(args, "=="):
+		return "== in a test"
+	case args[0] == "set" && slices.Contains(args, "pipefail"):
+		return "set -o pipefail"
+	case args[0] == "trap" && slices.ContainsFunc(args, isBashSignal):
+		return "a trap on ERR or SIG…"
+	}
+	if found := bashCallPattern.FindString(strings.Join(args[:min(len(args), 4)], " ") + " "); found != "" {
+		return strings.TrimSpace(found)
+	}
+	return bashBraces(call.Args)
+}
+
+func bashBraces(words []*syntax.Word) string {
 	for _, word := range words {
 		for _, part := range word.Parts {
 			lit, isUnquoted := part.(*syntax.Lit)
 			if isUnquoted && strings.Contains(lit.Value, "{") && bracesPattern.MatchString(lit.Value) {
-				return inDash("braces like {a,b} or {1..3} aren't expanded", "write each word out, or quote the braces")
+				return "a list in braces"
 			}
 		}
 	}
-	return Trap{}
+	return ""
 }
 
-func checkParameter(p *syntax.ParamExp, isUnset func(name string) bool) Trap {
+func bashParameter(p *syntax.ParamExp, unset []string) string {
 	changesCase := p.Exp != nil && strings.ContainsAny(p.Exp.Op.String(), "^,@")
 	switch {
 	case p.Slice != nil, p.Repl != nil, p.Index != nil, p.Excl, changesCase:
-		return onlyInBash("this form of ${…}", useBash)
-	case p.Param != nil && p.Exp == nil && isUnset(p.Param.Value):
-		return inDash("$"+p.Param.Value+" is empty", useBash)
+		return "a form of ${…}"
+	case p.Param == nil || !slices.Contains(unset, p.Param.Value):
+		return ""
 	}
-	return Trap{}
+	hasDefault := p.Exp != nil && strings.ContainsAny(p.Exp.Op.String(), "-+=?")
+	return nameIf(!hasDefault, "$"+p.Param.Value)
 }
 
-func checkArithmetic(a *syntax.ArithmExp, isUnset func(name string) bool) (trap Trap) {
-	if a.Bracket {
-		return onlyInBash("$[…]", "write $(( … ))")
-	}
+func bashArithmetic(a *syntax.ArithmExp, unset []string) (name string) {
+	name = nameIf(a.Bracket, "$[…]")
 	syntax.Walk(a, func(node syntax.Node) bool {
-		if word, ok := node.(*syntax.Word); ok && isUnset(word.Lit()) {
-			trap = inDash(word.Lit()+" is always 0", useBash)
+		switch n := node.(type) {
+		case *syntax.Lit:
+			name += nameIf(name == "" && (slices.Contains(unset, n.Value) || strings.HasPrefix(n.Value, "10#")), n.Value)
+		case *syntax.UnaryArithm:
+			name += nameIf(name == "" && (n.Op == syntax.Inc || n.Op == syntax.Dec), n.Op.String())
+		case *syntax.ArithmExp:
+			return n == a // the caller visits the inner ones
 		}
 		return true
 	})
-	return trap
+	return name
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// bashSamples maps harmless commands to a part of their warning, or to "" if they need none.
+// bashSamples maps harmless commands to a part of the name of their Bash syntax, or to "" if they have none.
 var bashSamples = map[string]string{
-	`false &> /dev/null && echo next`:            "&> starts the command in the background",
-	`false &>> /dev/null || echo failed`:         "&>> starts",
+	`false &> /dev/null && echo next`:            "&>",
+	`false &>> /dev/null || echo failed`:         "&>>",
 	`echo a >& /dev/null`:                        ">& FILE",
 	`if [[ -d / ]]; then echo yes; fi`:           "[[",
 	`[ a == a ] && echo yes`:                     "==",
@@ -32,13 +32,24 @@ var bashSamples = map[string]string{
 	`a=bcd; echo ${a:1}`:                         "${",
 	`a=bcd; echo "${a/b/x}"`:                     "${",
 	`a=bcd; echo ${a^^}`:                         "${",
-	`echo "$RANDOM"`:                             "$RANDOM is empty",
-	`echo $((RANDOM + RANDOM + RANDOM))`:         "RANDOM is always 0",
+	`echo "$RANDOM"`:                             "$RANDOM",
+	`echo $((RANDOM + RANDOM + RANDOM))`:         "RANDOM",
 	`echo "backup-$HOSTNAME"`:                    "$HOSTNAME",
 	`echo $[1+2]`:                                "$[",
 	`echo "$(< /etc/passwd)"`:                    "$(< FILE)",
 	`trap 'echo failed' ERR; false`:              "ERR",
 	`echo "$(false &> /dev/null && echo next)"`:  "&>",
+	`echo "${HOSTNAME%%.*}"`:                     "$HOSTNAME",
+	`echo $((10#08))`:                            "10#",
+	`i=1; echo $((i++))`:                         "++",
+	`echo a | { read -r -a b; echo $b; }`:        "read -r -a",
+	`exec 200> /dev/null; echo open`:             "200>",
+	`trap 'echo a' SIGTERM && echo set`:          "SIG",
+	`printf -v a b; echo $a`:                     "printf -v",
+	`case a in a) echo a ;& b) echo b ;; esac`:   ";&",
+	`for HOSTNAME in a; do echo $HOSTNAME; done`: "",
+	`case a in a) echo a; esac`:                  "",
+	`echo a | { read -r b; echo $b; }`:           "",
 	`false > /dev/null 2>&1 && echo next`:        "",
 	`true & > /dev/null`:                         "",
 	`bash -c 'false &> /dev/null && [[ -d / ]]'`: "",
@@ -54,15 +65,14 @@ var bashSamples = map[string]string{
 	"echo \"`echo a`\" $(echo b; echo c) $(: )":  "",
 }
 
-func TestFindBashSyntax(t *testing.T) {
+func TestRunnerNamesBashSyntax(t *testing.T) {
 	for command, want := range bashSamples {
-		trap, found := FindBashSyntax(command, nil)
-		if found != (want != "") || !strings.Contains(trap.Problem, want) || found == (trap.Fix == "") {
-			t.Errorf("%s: got %+v, want %q", command, trap, want)
+		if got := RunnerOf(command, nil).BashSyntax; (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", command, got, want)
 		}
 	}
-	if trap, found := FindBashSyntax("echo $HOSTNAME", map[string]string{"HOSTNAME": "db"}); found {
-		t.Errorf("a variable that the job sets: got %+v, want no warning", trap)
+	if got := RunnerOf(`echo "backup-$HOSTNAME"`, map[string]string{"HOSTNAME": "db"}); got != (Runner{}) {
+		t.Errorf("a variable that the job sets: got %v, want /bin/sh", got)
 	}
 }
 
@@ -77,9 +87,9 @@ func TestBashSamplesDifferInRealShells(t *testing.T) {
 		}
 		return string(out)
 	}
-	for command, warning := range bashSamples {
-		if inDash, inBash := run(dash, command), run(bash, command); (inDash != inBash) != (warning != "") {
-			t.Errorf("%s: dash gives %q and Bash %q, but the warning is %q", command, inDash, inBash, warning)
+	for command, name := range bashSamples {
+		if inDash, inBash := run(dash, command), run(bash, command); (inDash != inBash) != (name != "") {
+			t.Errorf("%s: dash gives %q and Bash %q, but its Bash syntax is %q", command, inDash, inBash, name)
 		}
 	}
 }

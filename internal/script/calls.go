@@ -2,7 +2,6 @@ package script
 
 import (
 	"errors"
-	"path"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
@@ -21,12 +20,7 @@ var (
 // It returns [ErrNotSimple] if text has several commands, a pipe, a redirection or an assignment. It returns
 // [ErrComment] if text has a comment.
 func SplitWords(text string) ([]string, error) {
-	if len(text) > maxCommandLen {
-		return nil, errors.New("is too long")
-	}
-
-	parser := syntax.NewParser(syntax.Variant(syntax.LangPOSIX), syntax.KeepComments(true))
-	file, err := parser.Parse(strings.NewReader(text), "")
+	file, err := parsePOSIX(text)
 	if parseErr, ok := errors.AsType[syntax.ParseError](err); ok {
 		return nil, errors.New(parseErr.Text)
 	}
@@ -51,34 +45,31 @@ func SplitWords(text string) ([]string, error) {
 
 // SingleQuotedTexts returns the content of each pair of single quotes in a shell command.
 func SingleQuotedTexts(command string) (texts []string) {
-	for _, stmt := range parseScript(command) {
-		syntax.Walk(stmt, func(node syntax.Node) bool {
-			if quoted, ok := node.(*syntax.SglQuoted); ok {
-				texts = append(texts, quoted.Value)
-			}
-			return true
-		})
-	}
+	stmts, _ := parseScript(command)
+	walk(stmts, func(node syntax.Node) bool {
+		if quoted, ok := node.(*syntax.SglQuoted); ok {
+			texts = append(texts, quoted.Value)
+		}
+		return true
+	})
 	return texts
 }
 
-// FindCalls finds every place where a shell command runs program, and returns the arguments of each call.
-func FindCalls(command, program string) (calls [][]string) {
-	if !strings.Contains(command, program) {
+// FindCalls finds every place where the command runs program, and returns the arguments of each call.
+func (c *Command) FindCalls(program string) (calls [][]string) {
+	if !strings.Contains(c.Text, program) {
 		return nil
 	}
-	for _, stmt := range parseScript(command) {
-		syntax.Walk(stmt, func(node syntax.Node) bool {
-			call, ok := node.(*syntax.CallExpr)
-			if !ok {
-				return true
-			}
-			args := StripPrefixCommands(callArgs(call))
-			if len(args) > 0 && path.Base(args[0]) == program {
-				calls = append(calls, args[1:])
-			}
+	walk(c.stmts, func(node syntax.Node) bool {
+		call, ok := node.(*syntax.CallExpr)
+		if !ok {
 			return true
-		})
-	}
+		}
+		args := StripPrefixCommands(callArgs(call))
+		if len(args) > 0 && args[0] == program {
+			calls = append(calls, args[1:])
+		}
+		return true
+	})
 	return calls
 }

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // detachOptionPattern matches the options with which a container is meant to outlive the command, such as -d or -itd.
@@ -11,15 +12,15 @@ var detachOptionPattern = regexp.MustCompile(`^(--detach(=true)?|-[it]*d[it]*)$`
 
 // FindUnstoppedContainer returns "podman" or "docker" if the command runs a container without detaching it, but lacks
 // a name for it or a trap that could stop it. Otherwise it returns "". A shell delays traps except during wait.
-func FindUnstoppedContainer(command string) (engine string) {
+func (c *Command) FindUnstoppedContainer() (engine string) {
 	isName := func(arg string) bool { return arg == "--name" || strings.HasPrefix(arg, "--name=") }
+	canStop := sync.OnceValue(func() bool { return len(c.FindCalls("trap")) > 0 && len(c.FindCalls("wait")) > 0 })
 	for _, engine := range []string{"podman", "docker"} {
-		for _, args := range FindCalls(command, engine) {
+		for _, args := range c.FindCalls(engine) {
 			if !isRunSubcommand(args) || slices.ContainsFunc(args, detachOptionPattern.MatchString) {
 				continue
 			}
-			canStop := len(FindCalls(command, "trap")) > 0 && len(FindCalls(command, "wait")) > 0
-			if !canStop || !slices.ContainsFunc(args, isName) {
+			if !canStop() || !slices.ContainsFunc(args, isName) {
 				return engine
 			}
 		}

@@ -22,7 +22,7 @@ func TestFindUnstoppedContainer(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.command, func(t *testing.T) {
-			if got := FindUnstoppedContainer(test.command); got != test.want {
+			if got := Parse(test.command, nil).FindUnstoppedContainer(); got != test.want {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
 		})

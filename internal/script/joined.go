@@ -2,6 +2,7 @@ package script
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,76 +12,121 @@ import (
 // Unless a value begins with |, YAML joins its lines with spaces. That is right for one long command, and wrong for a
 // script. Most programs could take a line as further arguments, so only the cases in this file count as mistakes.
 
-// FindWrongJoin returns the first line break that command needed. joins has the offset of each space that was a line
-// break, in order, and index refers to it.
-func FindWrongJoin(command string, joins []int) (index int, trap Trap, found bool) {
-	if len(joins) == 0 || len(command) > maxCommandLen {
-		return 0, Trap{}, false
-	}
-	const fix = "write | after the key, and the lines below it"
-	parser := syntax.NewParser(syntax.Variant(syntax.LangPOSIX), syntax.KeepComments(true))
-	file, err := parser.Parse(strings.NewReader(command), "")
-	if err != nil {
-		lines := []byte(command)
-		for _, offset := range joins {
-			lines[offset] = '\n'
-		}
-		found = parseScript(command) == nil && parseScript(string(lines)) != nil
-		return 0, Trap{"YAML joins these lines into one, which the shell can't parse", fix}, found
-	}
+const useLiteralBlock = "write | after the key, and the lines below it"
 
+// findWrongJoin returns the first line break that the command needed. joins has the offset of each space that was a line
+// break, in order.
+func (c *Command) findWrongJoin(joins []int) (mistake Mistake, found bool) {
+	if len(joins) == 0 {
+		return Mistake{}, false
+	}
 	effects := make(map[int]string) // by the offset at which a line begins
-	syntax.Walk(file, func(node syntax.Node) bool {
+	endComment := func(start, end int) {
+		if i, _ := slices.BinarySearch(joins, start); i < len(joins) && joins[i] < end {
+			effects[joins[i]+1] = "it becomes part of a comment"
+		}
+	}
+	if c.Runner.Interpreter != "" {
+		endComment(0, strings.Index(c.Text, c.Runner.Interpreter)+len(c.Runner.Interpreter))
+	}
+	stmts := c.stmts
+	if len(stmts) > 0 && strings.Contains(c.Text, "export") { // only the POSIX parser takes that for a call
+		if file, err := parsePOSIX(c.Text); err == nil {
+			stmts = file.Stmts
+		}
+	}
+	walk(stmts, func(node syntax.Node) bool {
 		switch n := node.(type) {
 		case *syntax.Comment:
-			if i, _ := slices.BinarySearch(joins, offsetOf(n.Pos())); i < len(joins) && joins[i] < offsetOf(n.End()) {
-				effects[joins[i]+1] = "it becomes part of a comment"
-			}
+			endComment(offsetOf(n.Pos()), offsetOf(n.End()))
 		case *syntax.Stmt:
 			if call, ok := n.Cmd.(*syntax.CallExpr); ok {
-				findSwallowedWords(call, n.Redirs, effects)
+				findSwallowedWords(call, n.Redirs, joins, effects)
 			}
 		}
 		return true
 	})
-	for i, offset := range joins {
+	if len(c.stmts) == 0 && strings.HasPrefix(c.Text, "#") {
+		endComment(0, strings.Index(c.Text+"\n", "\n"))
+	}
+
+	for _, offset := range joins {
 		if effect := effects[offset+1]; effect != "" {
-			return i, Trap{"YAML joins this line to the one above, so " + effect, fix}, true
+			return Mistake{offset + 1, "YAML joins this line to the one above, so " + effect,
+				useLiteralBlock + "; if it does belong there, move it up"}, true
 		}
 	}
-	return 0, Trap{}, false
+	return Mistake{}, false
 }
 
-func offsetOf(pos syntax.Pos) int { return int(pos.Offset()) }
-
 // findSwallowedWords adds to effects the places in a call where the beginning of a line would be a mistake.
-func findSwallowedWords(call *syntax.CallExpr, redirects []*syntax.Redirect, effects map[int]string) {
+func findSwallowedWords(call *syntax.CallExpr, redirects []*syntax.Redirect, joins []int, effects map[int]string) {
 	args := callArgs(call)
+	firstOutput := slices.IndexFunc(redirects, func(r *syntax.Redirect) bool { return strings.Contains(r.Op.String(), ">") })
 	for i, word := range call.Args {
 		offset := offsetOf(word.Pos())
-		followsRedirect := slices.ContainsFunc(redirects, func(r *syntax.Redirect) bool {
-			return strings.HasPrefix(r.Op.String(), ">") && offsetOf(r.Pos()) < offset
-		})
 		first, isUnquoted := word.Parts[0].(*syntax.Lit)
+		_, beginsLine := slices.BinarySearch(joins, offset-1)
 		switch {
 		case isUnquoted && strings.HasPrefix(first.Value, `\ `):
 			effects[offset+len(`\ `)] = "the backslash puts a space into its first word"
+		case !beginsLine:
 		case i == 0 && usesOwnAssignment(call):
 			effects[offset] = "its variable isn't set yet"
 		case i == 0 || strings.HasPrefix(args[i], "-"):
-		case followsRedirect || endsBefore(args[:i], args[i], word.Lit() != ""):
+		case firstOutput >= 0 && offsetOf(redirects[firstOutput].Pos()) < offset,
+			endsBefore(args[:i], args[i], word.Lit() != ""),
+			programPattern.MatchString(args[i]) && !takesProgram(args[:i]):
 			effects[offset] = "it becomes arguments of " + path.Base(args[0]) + " and doesn't run"
+			return
 		}
 	}
 }
 
+// programPattern matches a word that is plainly a program.
+var programPattern = regexp.MustCompile(`^[^\s=:]*(\bs?bin/[^\s/*]+|[^\s/*]\.(sh|bash))$`)
+
+// programRunnerPattern matches the programs that run another one after some operands, or that read scripts.
+var programRunnerPattern = regexp.MustCompile(`^((ba|da|k|z|s)?sh|su|docker\S*|podman|kubectl|lxc|chroot|nsenter|ip|` +
+	`systemd-run|salt\S*|bundle|uv|poetry|pipenv|conda|scl|aws-vault|cronic|run-one|runitor|cronitor|parallel|shellcheck)$`)
+
+// takesProgram reports whether the next argument of a call with these words may well be a program.
+func takesProgram(words []string) bool {
+	last := words[len(words)-1]
+	if last == "--" || last == "-c" || last == "exec" || last == "run" || strings.HasPrefix(last, "-exec") {
+		return true
+	}
+	if len(words) > maxPrefixWords { // a long list of files
+		return programPattern.MatchString(last)
+	}
+	command := StripPrefixCommands(words)
+	if len(command) == 0 {
+		return true
+	}
+	operands := slices.DeleteFunc(command[1:], func(word string) bool { return strings.HasPrefix(word, "-") })
+	switch command[0] {
+	case "cp", "mv", "ln", "install", "rsync", "scp", "chmod", "chown", "tar":
+		return len(operands) < 2 || programPattern.MatchString(last) ||
+			(command[0] == "install" && len(operands) == 2) // the first is probably a mode
+	case "sh", "bash", "python", "python3", "php", "perl", "ruby", "node", "rm", "test", "[", ".", "source", "cat":
+		return len(operands) == 0 || (command[0] == "rm" && programPattern.MatchString(last))
+	}
+	return programRunnerPattern.MatchString(command[0])
+}
+
+// maxPrefixWords is the length of the longest call whose program takesProgram looks for. That keeps it linear.
+const maxPrefixWords = 100
+
 // usesOwnAssignment reports whether a call has the form NAME=value PROGRAM $NAME.
 func usesOwnAssignment(call *syntax.CallExpr) (uses bool) {
+	isAssigned := make(map[string]bool)
+	for _, assignment := range call.Assigns {
+		isAssigned[assignment.Name.Value] = true
+	}
 	for _, word := range call.Args {
 		syntax.Walk(word, func(node syntax.Node) bool {
 			p, ok := node.(*syntax.ParamExp)
-			isAssigned := func(a *syntax.Assign) bool { return a.Name.Value == p.Param.Value }
-			uses = uses || (ok && p.Param != nil && slices.ContainsFunc(call.Assigns, isAssigned))
+			uses = uses || (ok && p.Param != nil && isAssigned[p.Param.Value])
 			return true
 		})
 	}

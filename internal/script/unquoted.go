@@ -1,19 +1,22 @@
 package script
 
-import "mvdan.cc/sh/v3/syntax"
+import (
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
 
 // FindUnquotedVariable returns the first variable that a shell command uses outside quotes, or "" if there is none. The
 // shell would split such a variable's value into words. Variables for which shouldCheck returns false are ignored.
 func FindUnquotedVariable(command string, shouldCheck func(name string) bool) (found string) {
-	for _, stmt := range parseScript(command) {
-		syntax.Walk(stmt, func(node syntax.Node) bool {
-			call, isCall := node.(*syntax.CallExpr)
-			if isCall && found == "" {
-				found = firstUnquotedVariable(call, shouldCheck)
-			}
-			return found == ""
-		})
-	}
+	walk(Parse(command, nil).stmts, func(node syntax.Node) bool {
+		call, isCall := node.(*syntax.CallExpr)
+		if isCall && found == "" {
+			found = firstUnquotedVariable(call, shouldCheck)
+		}
+		return found == ""
+	})
 	return found
 }
 
@@ -35,4 +38,32 @@ func firstUnquotedVariable(call *syntax.CallExpr, shouldCheck func(name string) 
 		}
 	}
 	return ""
+}
+
+// FindUnquotedChar returns the offset of the first unquoted character in a call for which matches returns true, and the
+// program of that call. The offset is -1 if there is none.
+func (c *Command) FindUnquotedChar(matches func(rune) bool) (offset int, program string) {
+	offset = -1
+	walk(c.stmts, func(node syntax.Node) bool {
+		call, isCall := node.(*syntax.CallExpr)
+		if !isCall || offset >= 0 {
+			return offset < 0
+		}
+		words := slices.Clone(call.Args)
+		for _, assignment := range call.Assigns {
+			if assignment.Value != nil {
+				words = append(words, assignment.Value)
+			}
+		}
+		for _, word := range words {
+			for _, part := range word.Parts {
+				if lit, ok := part.(*syntax.Lit); ok && offset < 0 && strings.ContainsFunc(lit.Value, matches) {
+					offset = offsetOf(lit.Pos()) + strings.IndexFunc(c.Text[offsetOf(lit.Pos()):], matches)
+					program = wordText(words[0])
+				}
+			}
+		}
+		return offset < 0
+	})
+	return offset, program
 }

@@ -61,17 +61,16 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	}
 	e.command = command
 
-	if failure, hidden := script.FindHiddenFailure(e.command); hidden {
-		r.addNote(e.line,
-			"the job succeeds even if %s fails: only the exit code of the pipe's last command counts; "+
-				"run the pipe with %s", failure.Program, failure.SuggestedCommand())
-	}
 	env := make(map[string]string)
 	for _, v := range e.env {
 		env[v.Name] = v.Value
 	}
-	if trap, found := script.FindBashSyntax(e.command, env); found {
-		r.addNote(e.line, "%s, as under cron; %s", trap.Problem, trap.Fix)
+	converted := script.Parse(e.command, env)
+	if converted.Runner != (script.Runner{}) {
+		r.addNote(e.line, "unlike under cron, the job runs with %s", converted.Runner)
+	}
+	if failure, isHidden := converted.HiddenFailure(); isHidden {
+		r.addNote(e.line, "the job can succeed even if %s fails in its pipe; %s", failure.Program, failure.Fix)
 	}
 	return true
 }

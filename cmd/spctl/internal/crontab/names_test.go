@@ -60,7 +60,7 @@ func TestCommentsOfManagedCrontab(t *testing.T) {
 	if want := []string{"upload:", "certificates:Renews them", "tick:", "login:", "new:"}; !slices.Equal(got, want) {
 		t.Errorf("names and descriptions = %q, want %q", got, want)
 	}
-	if len(notes) != 1 || notes[0].Line != 10 || !strings.Contains(notes[0].Text, "> FILE 2>&1") {
+	if len(notes) != 1 || notes[0].Line != 10 || !strings.Contains(notes[0].Text, "Bash, because of &>") {
 		t.Errorf("notes = %v, want one about &>", notes)
 	}
 }

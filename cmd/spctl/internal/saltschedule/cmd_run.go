@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/script"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -112,7 +113,12 @@ func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 		if !variableName.MatchString(name) || (!isText && !isInteger) {
 			return nil, false
 		}
-		env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
+		value := fmt.Sprint(variables[name])
+		isDefined := func(other string) bool { return variables[other] != nil }
+		if found, _ := script.FindUnexpandedShellSyntax(name, value, isDefined); found != "" {
+			return nil, false // the configuration refuses a value such as $HOME/bin in env
+		}
+		env = append(env, crontab.Variable{Name: name, Value: value})
 	}
 	return env, isMap
 }

@@ -103,6 +103,7 @@ func TestConvertCommands(t *testing.T) {
 		{"function: cmd.run, args: [x], kwargs: {timeout: null}", "command: x\n  overlap: machine\n  timeout: 0 "},
 		{"function: cmd.run, args: [x], kwargs: {shell: /bin/sh, stateful: False}", "command: x\n"},
 		{"function: cmd.run, args: [x], kwargs: {env: {A: yes}}", `env={"A": true}`},
+		{"function: cmd.run, args: [x], kwargs: {env: {A: ~/bin}}", `env={"A": "~/bin"}`},
 	} {
 		jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+tc.job+"}}")
 		if !strings.Contains(jobs, tc.want) {

@@ -1,1 +1,1 @@
-a: {schedule: '@daily', targets: web1, command: id, usr: nobody}
+a: {schedule: '@daily', targets: web1, command: id, team: nobody}

@@ -1,1 +1,1 @@
-purge: {schedule: never, targets: web1, command: id, usr: nobody}
+purge: {schedule: never, targets: web1, command: id, gruop: db}

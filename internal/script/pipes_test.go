@@ -1,17 +1,18 @@
 package script
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 )
 
-func TestFindHiddenFailure(t *testing.T) {
+func TestPipesThatHideFailure(t *testing.T) {
 	for command, want := range map[string]string{
 		"pg_dumpall --host /nowhere | gzip > /tmp/x.gz":                                  "pg_dumpall",
 		"/usr/local/bin/backup 2>&1 | tee -a /var/log/backup.log":                        "backup",
 		"/opt/sync.sh |& logger -t sync":                                                 "sync.sh",
 		"report week | mail -s Report a@example.com":                                     "report",
-		"cat x.sql | mysql shop | tee log":                                               "mysql",
+		"cat x.sql | mysql shop | tee log":                                               "cat",
 		"pg_dump a | gzip > a.gz; find /backup -mtime +7 -delete":                        "pg_dump, and more follows",
 		"cd /srv; pg_dump a | gzip > a.gz":                                               "pg_dump",
 		"pg_dump a | gzip > a.new && mv a.new a":                                         "pg_dump",
@@ -60,18 +61,41 @@ func TestFindHiddenFailure(t *testing.T) {
 		"grep -c 'a | b' x":                                             "",
 		"echo $(curl -s http://a/b | jq .c)":                            "",
 		"if true; then ( |":                                             "",
-		"pg_dump a | gzip > " + strings.Repeat("x", maxCommandLen):      "",
+		"pg_dump a | gzip > " + strings.Repeat("x", 90_000):             "pg_dump",
 		"flock /run/lock | cat":                                         "",
 		strings.Repeat("w | ", 8000) + "w":                              "",
 		strings.Repeat("( ", 16000) + "a | b" + strings.Repeat(" )", 5): "",
 	} {
-		h, _ := FindHiddenFailure(command)
-		got := h.Program
-		if h.HasLaterCommands && got != "" {
+		pipes := Parse(command, nil).pipes
+		hidden := cmp.Or(pipes.hidden, pipes.nested)
+		got := hidden.Program
+		if strings.Contains(hidden.Fix, " -e ") {
 			got += ", and more follows"
 		}
 		if got != want {
 			t.Errorf("%.100q: %q, want %q", command, got, want)
+		}
+	}
+}
+
+func TestHiddenFailureIsReportedOnlyIfItStaysHidden(t *testing.T) {
+	for command, wantFix := range map[string]string{
+		"pg_dump a | gzip > new && rm old":                 "",
+		"pg_dump audit | gzip > new && rm old":             "",
+		"set -eu\npg_dump a | gzip > new\nrm old":          "",
+		"#!/bin/bash -e\npg_dump a | gzip > new\nrm old":   "",
+		"pg_dump a | gzip > new || exit\nrm old":           "",
+		"#!/usr/bin/python3\nprint(a | b)":                 "",
+		"pg_dump a | gzip > new\nrm old":                   "set -e",
+		"#!/bin/sh\npg_dump a | gzip > new":                "bash -o pipefail",
+		"pg_dump a | grep -v '^--' | gzip > new":           "bash -o pipefail",
+		"pg_dump a | gzip > new && ls -t | head -n 1":      "bash -o pipefail",
+		"tar c . | gzip > a && sh -c 'pg_dump | gzip > b'": "bash -o pipefail",
+	} {
+		got, found := Parse(command, nil).HiddenFailure()
+
+		if found != (wantFix != "") || (found && !strings.Contains(got.Fix, wantFix)) {
+			t.Errorf("%q: got %+v, want the fix %q", command, got, wantFix)
 		}
 	}
 }

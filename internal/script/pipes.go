@@ -1,0 +1,316 @@
+package script
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// A pipeline's exit code is that of its last program, so an earlier failure goes unnoticed. The shell's pipefail option
+// cures that, but applies to the whole script, and would also fail "report | head" and "grep x log | wc -l". This file
+// finds the pipelines that need the option, and those that forbid it.
+
+// HiddenFailure describes a pipeline after whose failure a command can still succeed.
+type HiddenFailure struct {
+	Program string // the program whose failure is hidden
+	Fix     string
+}
+
+// errexitPattern matches the signs that a script notices a failure before its last command.
+var errexitPattern = regexp.MustCompile(`(?m)(\bset|^\s*#!.*)\s+(-[a-zA-Z]+\s+)*-[a-zA-Z]*e|errexit|\$\?`)
+
+// HiddenFailure returns a failure that stays hidden although the command runs with its [Runner].
+func (c *Command) HiddenFailure() (failure HiddenFailure, found bool) {
+	failure = c.pipes.hidden
+	if c.Runner.Pipefail {
+		failure = HiddenFailure{c.pipes.beforeLaterCommands, "begin the script with set -e"}
+	}
+	if failure.Program == "" || (c.Runner.Pipefail && errexitPattern.MatchString(c.Text)) {
+		failure = c.pipes.nested
+	}
+	return failure, failure.Program != ""
+}
+
+// pipeFinder visits the pipelines whose exit codes a script may use. That leaves out those in arguments, as in
+// kill $(…), those in the background, and those before "|| true".
+type pipeFinder struct {
+	hidden              HiddenFailure // the first failure that a pipeline of this shell hides
+	nested              HiddenFailure // the same for a shell that the script starts, as with sh -c
+	beforeLaterCommands string        // the first hidden program after whose pipeline the script goes on
+	failsSoundCommand   bool          // pipefail could fail a pipeline that has done its work
+
+	isHandled bool                      // the script itself uses pipefail or PIPESTATUS
+	functions map[string]pipefailHazard // the shell functions declared so far
+	depth     int                       // how many pipelines enclose the current statement
+}
+
+// maxPipelineDepth keeps the search linear, because each pipeline reads everything within its stages.
+const maxPipelineDepth = 10
+
+func findPipes(text string, stmts []*syntax.Stmt) (f pipeFinder) {
+	if strings.Contains(text, "|") {
+		f.isHandled = handlesPipeFailures(stmts) || strings.Contains(interpreterOf(text), "pipefail")
+		f.functions = make(map[string]pipefailHazard)
+		f.visitStmts(stmts, noLaterCommands)
+	}
+	return f
+}
+
+// handlesPipeFailures reports whether a script detects pipeline failures itself, with pipefail or PIPESTATUS.
+func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
+	walk(stmts, func(n syntax.Node) bool {
+		switch n := n.(type) {
+		case *syntax.Stmt:
+			if isCallTo(n, "set", "shopt") && slices.Contains(callArgs(n.Cmd.(*syntax.CallExpr)), "pipefail") {
+				handles = true
+			}
+		case *syntax.ParamExp:
+			if n.Param != nil && n.Param.Value == "PIPESTATUS" {
+				handles = true
+			}
+		}
+		return !handles
+	})
+	return handles
+}
+
+// These constants name the values of the hasLaterCommands argument of pipeFinder's methods.
+const (
+	withLaterCommands = true
+	noLaterCommands   = false
+)
+
+// visitStmts searches a sequence of statements. hasLaterCommands is true if more commands run after the sequence.
+func (f *pipeFinder) visitStmts(stmts []*syntax.Stmt, hasLaterCommands bool) {
+	for i, stmt := range stmts {
+		isLast := i == len(stmts)-1
+		f.visitStmt(stmt, hasLaterCommands || !isLast)
+	}
+}
+
+func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
+	if stmt == nil || stmt.Background || f.depth > maxPipelineDepth {
+		return
+	}
+	switch cmd := stmt.Cmd.(type) {
+	case *syntax.BinaryCmd:
+		f.visitBinaryCmd(cmd, hasLaterCommands)
+	case *syntax.CallExpr:
+		if len(cmd.Args) == 0 {
+			f.visitAssignment(cmd, hasLaterCommands)
+		} else {
+			f.visitNestedScript(cmd, hasLaterCommands)
+		}
+	case *syntax.Subshell:
+		f.visitStmts(cmd.Stmts, hasLaterCommands)
+	case *syntax.Block:
+		f.visitStmts(cmd.Stmts, hasLaterCommands)
+	case *syntax.FuncDecl:
+		f.functions[cmd.Name.Value] = f.hazardOf(cmd.Body)
+		f.visitInner(cmd.Body, hasLaterCommands)
+	case *syntax.TimeClause:
+		f.visitStmt(cmd.Stmt, hasLaterCommands)
+	case *syntax.IfClause:
+		for branch := cmd; branch != nil; branch = branch.Else {
+			f.visitStmts(branch.Cond, noLaterCommands) // the shell tests a condition's exit code directly
+			f.visitStmts(branch.Then, hasLaterCommands)
+		}
+	case *syntax.WhileClause:
+		f.visitStmts(cmd.Cond, noLaterCommands)
+		f.visitStmts(cmd.Do, withLaterCommands) // another iteration may follow
+	case *syntax.ForClause:
+		f.visitStmts(cmd.Do, withLaterCommands)
+	case *syntax.CaseClause:
+		for _, item := range cmd.Items {
+			f.visitStmts(item.Stmts, hasLaterCommands)
+		}
+	}
+}
+
+// visitInner visits a statement that has been searched for hazards as a whole.
+func (f *pipeFinder) visitInner(stmt *syntax.Stmt, hasLaterCommands bool) {
+	f.depth++
+	f.visitStmt(stmt, hasLaterCommands)
+	f.depth--
+}
+
+// visitAssignment searches a variable assignment for hidden failures. For example, x=$(dump | gzip) succeeds even
+// if dump fails.
+func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands bool) {
+	syntax.Walk(call, func(n syntax.Node) bool {
+		subst, isSubst := n.(*syntax.CmdSubst)
+		if isSubst {
+			f.visitStmts(subst.Stmts, hasLaterCommands)
+		}
+		return !isSubst // visitStmts has already searched inside a substitution
+	})
+}
+
+// visitNestedScript looks for hidden failures in the SCRIPT of a call such as "bash -c SCRIPT". It ignores other calls.
+func (f *pipeFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands bool) {
+	script, shouldCheck := nestedShellScript(callArgs(call))
+	if !shouldCheck || f.nested.Program != "" {
+		return
+	}
+	stmts, _ := parseScript(script)
+	inner := pipeFinder{isHandled: handlesPipeFailures(stmts), functions: map[string]pipefailHazard{}, depth: f.depth + 1}
+	inner.visitStmts(stmts, hasLaterCommands)
+	f.nested = cmp.Or(inner.hidden, inner.nested)
+}
+
+// visitBinaryCmd visits a command of the form "a | b", "a && b" or "a || b".
+func (f *pipeFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+	switch {
+	case cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll:
+		f.visitPipeline(appendStages(nil, cmd), hasLaterCommands)
+		return
+	case cmd.Op == syntax.AndStmt:
+		f.visitStmt(cmd.X, hasLaterCommands)
+	case !isCallTo(cmd.Y, "true", ":"): // with "|| true", the script ignores a failure on purpose
+		f.visitStmt(cmd.X, noLaterCommands)
+	}
+	f.visitStmt(cmd.Y, hasLaterCommands)
+}
+
+func appendStages(stages []*syntax.Stmt, pipe *syntax.BinaryCmd) []*syntax.Stmt {
+	if left, ok := pipe.X.Cmd.(*syntax.BinaryCmd); ok && (left.Op == syntax.Pipe || left.Op == syntax.PipeAll) {
+		return append(appendStages(stages, left), pipe.Y)
+	}
+	return append(stages, pipe.X, pipe.Y)
+}
+
+func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool) {
+	program := ""
+	for i, stage := range stages {
+		hazard := f.hazardOf(stage)
+		_, isCall := stage.Cmd.(*syntax.CallExpr)
+		if hazard.stopsReading || (hazard.answers && (isCall || i < len(stages)-1)) {
+			f.failsSoundCommand = true
+		}
+		if i > 0 && program == "" && !hazard.stopsReading && !f.isHandled {
+			program = hiddenProgram(stages[i-1], stage)
+		}
+	}
+
+	if program != "" {
+		fix := "run the pipe with bash -o pipefail -c '…'"
+		if hasLaterCommands {
+			fix = "run the pipe with bash -e -o pipefail -c '…'"
+			f.beforeLaterCommands = cmp.Or(f.beforeLaterCommands, program)
+		}
+		f.hidden = cmp.Or(f.hidden, HiddenFailure{program, fix})
+	}
+	f.visitInner(stages[len(stages)-1], hasLaterCommands)
+}
+
+// hiddenProgram returns the program in one stage of a pipeline whose failure would matter, or "".
+func hiddenProgram(stage, next *syntax.Stmt) string {
+	// In "cat dump.sql | psql", a missing file means that the work isn't done. A pattern may well match nothing.
+	if isCallTo(stage, "cat") && !discardsErrors(stage) && firstCriticalProgram(next) != "" {
+		files := strings.Join(callArgs(stage.Cmd.(*syntax.CallExpr))[1:], "")
+		if files != "" && !strings.ContainsAny(files, "*?[") {
+			return "cat"
+		}
+	}
+	return firstCriticalProgram(stage)
+}
+
+// firstCriticalProgram returns the first program in the statements whose failure would matter, or "" if there is
+// none. Failures of programs such as echo and grep don't matter.
+func firstCriticalProgram(stmts ...*syntax.Stmt) (name string) {
+	walk(stmts, func(n syntax.Node) bool {
+		if name != "" {
+			return false
+		}
+		switch n := n.(type) {
+		case *syntax.CmdSubst, *syntax.ProcSubst, *syntax.FuncDecl:
+			return false // commands inside these don't set the stage's exit code
+		case *syntax.BinaryCmd:
+			// In "a || b", b handles a failure of a, so only b matters. That isn't so if b just fails too.
+			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
+				name = firstCriticalProgram(n.Y)
+				return false
+			}
+		case *syntax.CallExpr:
+			args := callArgs(n)
+			if script, shouldCheck := nestedShellScript(args); shouldCheck {
+				nested, _ := parseScript(script)
+				name = firstCriticalProgram(nested...)
+				return false
+			}
+			args = StripPrefixCommands(args)
+			if len(args) > 0 && !harmlessPrograms[args[0]] && !slices.Equal(args, []string{"exit", "0"}) {
+				name = args[0]
+			}
+		}
+		return name == ""
+	})
+	return name
+}
+
+// pipefailHazard says why a stage of a pipeline can cause a failure without anything being wrong.
+type pipefailHazard struct {
+	stopsReading bool // it may end before its input does, which kills the program before it
+	answers      bool // its exit code is an answer, or it never ends by itself
+}
+
+// These patterns match a call, written as its words with a space after each.
+const anyProgram = `(^| |\||bin/)` // also one that another program runs, as in "xargs grep"
+
+var (
+	stopsReadingPattern = regexp.MustCompile(strings.Join([]string{
+		`^(read|break|exit 0|true|:|echo|less|more|openssl x509) `,
+		anyProgram + `(head|cmp|\w*grep (.* )?(-\w*[qml]\w*|--quiet|--max-count\S*)) `,
+		`^sed .*[\d/;{ ][qQ]\d*[;} ]`,
+		`^(.?awk|perl) .*\b(exit|last)\b`,
+		`^dd .*count=`,
+	}, "|"))
+	answersPattern = regexp.MustCompile(strings.Join([]string{
+		`^(test|\[|expr|yes|rg|pgrep|pkill|pidof|ping6?|lsof|fuser|which|type|getent|id|host|nc|mountpoint|rpm) `,
+		`^(dpkg\S*|crontab -l|debsums|smartctl|aide|clamd?scan|rkhunter|needs-restarting|tcpdump|check_\S+) `,
+		`^(systemctl|service|yum|dnf|npm|composer) (.* )?(status|is-\w+|check-update|audit|outdated) `,
+		anyProgram + `(\w*grep|[sz]?diff|-detailed-exitcode) `,
+	}, "|"))
+)
+
+// hazardOf looks at all programs in a stage of a pipeline.
+func (f *pipeFinder) hazardOf(stage *syntax.Stmt) (hazard pipefailHazard) {
+	var loopCondition *syntax.Stmt
+	syntax.Walk(stage, func(n syntax.Node) bool {
+		switch n := n.(type) {
+		case *syntax.CmdSubst:
+			return false
+		case *syntax.WhileClause:
+			if len(n.Cond) > 0 {
+				loopCondition = n.Cond[0]
+			}
+		case *syntax.TestClause, *syntax.ArithmCmd:
+			hazard.answers = true
+		case *syntax.Stmt:
+			call, isCall := n.Cmd.(*syntax.CallExpr)
+			if !isCall || (n == loopCondition && isCallTo(n, "read")) {
+				break
+			}
+			args := append(StripPrefixCommands(callArgs(call)), "")
+			text := strings.Join(args, " ")
+			function := f.functions[args[0]]
+			readsInput := n == stage || !slices.Contains([]string{"echo", "true", ":"}, args[0])
+			expectsFailure := harmlessPrograms[args[0]] && discardsErrors(n)
+			hazard.stopsReading = hazard.stopsReading || function.stopsReading ||
+				(readsInput && stopsReadingPattern.MatchString(text))
+			hazard.answers = hazard.answers || function.answers || expectsFailure || answersPattern.MatchString(text)
+		}
+		return true
+	})
+	return hazard
+}
+
+func discardsErrors(stmt *syntax.Stmt) bool {
+	return slices.ContainsFunc(stmt.Redirs, func(r *syntax.Redirect) bool {
+		return r.N != nil && r.N.Value == "2" && path.Clean(r.Word.Lit()) == "/dev/null"
+	})
+}
