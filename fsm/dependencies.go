@@ -44,8 +44,8 @@ func (a *applier) startJobsAfterSuccess(r *run) {
 		if ready := a.s.recordDependencySuccess(j, r.Job); !ready {
 			continue
 		}
-		if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil { // the maintenance came too late for r's own machines
-			a.skipFollowerOfRollout(j, r, w)
+		if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil {
+			a.skipFollowerOfRollout(j, r, w) // the maintenance came too late for r's own machines
 		} else {
 			a.startDependentJob(j, r.ID)
 		}
