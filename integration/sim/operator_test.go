@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"sync"
 	"time"
 
@@ -167,6 +168,25 @@ func (o *operator) killRun(ev event) {
 	if err == nil {
 		o.recordAckedWrite("kill "+run.ID, matchKill(run.Num))
 	}
+}
+
+var releaseHint = regexp.MustCompile(`release it: spctl kill (\S+) -m ([\w.-]+)`)
+
+// releaseLostHolders follows the advice of each run that waits for the slot of a lost machine. A wrapper that has died
+// never reports, so its slot would stay taken until the timeout.
+func (o *operator) releaseLostHolders() {
+	_ = o.withClient(o.randomNode(), requestTimeout, func(ctx context.Context, c *client.Client) error {
+		running, err := c.Runs(ctx, url.Values{"state": {"running"}}, 100)
+		for i := range running.Items {
+			detail, _ := c.RunGroups(ctx, running.Items[i].ID)
+			for _, hint := range releaseHint.FindAllStringSubmatch(detail.Value.WaitsFor, -1) {
+				_, err := c.Kill(ctx, hint[1], hint[2:])
+				o.w.history.countEvent("slot-released")
+				o.w.history.logf("kill %s on %s to release its slot: %v", hint[1], hint[2], err)
+			}
+		}
+		return err
+	})
 }
 
 func (o *operator) runMaintenance(ev event) {

@@ -234,6 +234,7 @@ func (w *world) quiesce() bool {
 				m.stopStandbyWrappers()
 			}
 		}
+		w.operator.releaseLostHolders()
 		return w.describeUnfinished() == ""
 	})
 }
