@@ -113,14 +113,13 @@ func nestedShellScript(args []string) (script string, shouldCheck bool) {
 
 // nestedScriptIndex returns the index of SCRIPT in a command such as "bash -c SCRIPT", or 0 if there is none.
 func nestedScriptIndex(args []string) int {
-	if command := StripPrefixCommands(args); len(command) > 0 && harmlessPrograms[command[0]] {
-		return 0 // for example, "echo sh -c …" runs no shell
-	}
-
 	// Search the original arguments, because flock and runuser are both prefix commands and shells.
 	shellIndex := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
 	if shellIndex < 0 {
 		return 0
+	}
+	if command := StripPrefixCommands(args); len(command) > 0 && harmlessPrograms[command[0]] {
+		return 0 // for example, "echo sh -c …" runs no shell
 	}
 	shellArgs := args[shellIndex:]
 	for i, arg := range shellArgs {

@@ -13,10 +13,14 @@ import (
 
 var (
 	bashVariables = strings.Fields(`RANDOM PIPESTATUS HOSTNAME UID EUID SECONDS OSTYPE BASH_SOURCE BASHPID EPOCHSECONDS`)
-	// bashCallPattern matches a builtin or an option that only Bash has, in a call's words with a space after each. The
-	// match becomes the name of the syntax.
-	bashCallPattern = regexp.MustCompile(`^(source|pushd|popd|shopt|disown|mapfile|readarray|echo -n?en?|printf -v|` +
-		`read( -\w+)* -\w*[adnstu]|wait -n) `)
+	bashBuiltins  = []string{"source", "pushd", "popd", "shopt", "disown", "mapfile", "readarray"}
+	// bashOptions matches the options that only Bash's builtins have.
+	bashOptions = map[string]*regexp.Regexp{
+		"echo":   regexp.MustCompile(`^-n?en?( |$)`),
+		"printf": regexp.MustCompile(`^-v`),
+		"read":   regexp.MustCompile(`^(-\w+ )*-\w*[adnstu]`),
+		"wait":   regexp.MustCompile(`^-n`),
+	}
 	// bracesPattern excludes quotes, because {\"a\":1,\"b\":2} is meant for dash.
 	bracesPattern = regexp.MustCompile(`(^|[^\\])\{([^{}"]*,[^{}"]*|\w+\.\.\w+(\.\.\d+)?)\}`)
 )
@@ -113,9 +117,12 @@ func bashCall(call *syntax.CallExpr) string {
 		return "set -o pipefail"
 	case args[0] == "trap" && slices.ContainsFunc(args, isBashSignal):
 		return "a trap on ERR or SIG…"
-	}
-	if found := bashCallPattern.FindString(strings.Join(args[:min(len(args), 4)], " ") + " "); found != "" {
-		return strings.TrimSpace(found)
+	case slices.Contains(bashBuiltins, args[0]):
+		return args[0]
+	case bashOptions[args[0]] != nil && len(args) > 1 && strings.HasPrefix(args[1], "-"):
+		if options := bashOptions[args[0]].FindString(strings.Join(args[1:], " ")); options != "" {
+			return args[0] + " " + strings.TrimSpace(options)
+		}
 	}
 	return bashBraces(call.Args)
 }

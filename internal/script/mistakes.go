@@ -100,12 +100,13 @@ func (c *Command) findCutLine(call *syntax.CallExpr) (mistake Mistake, found boo
 	const fix = `end the line above with \, and put no comment or space after a \`
 	end := min(offsetOf(call.End()), len(c.Text))
 	before, after := c.Text[:end], c.Text[end:]
+	next := strings.TrimLeft(after, " \t")
 	switch {
 	case strings.HasPrefix(call.Args[0].Lit(), "-"), strings.HasPrefix(c.Text[offsetOf(call.Pos()):], "--"):
 		return Mistake{offsetOf(call.Pos()), "this option is run as a command, after the command has run without it", fix}, true
 	case strings.HasSuffix(before, ` \ `) && spaceAfterBackslashPattern.MatchString(after):
 		return Mistake{end - 1, "the space after this backslash ends the command", "delete the space"}, true
-	case commentedOptionPattern.MatchString(after):
+	case (strings.HasPrefix(next, `\`) || strings.HasPrefix(next, "#")) && commentedOptionPattern.MatchString(after):
 		return Mistake{end + strings.IndexByte(after, '#'), "this comment ends the command before its last lines",
 			"move the comment above the command"}, true
 	}

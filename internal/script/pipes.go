@@ -2,7 +2,6 @@ package script
 
 import (
 	"cmp"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,8 +19,15 @@ type HiddenFailure struct {
 	Fix     string
 }
 
-// errexitPattern matches the signs that a script notices a failure before its last command.
-var errexitPattern = regexp.MustCompile(`(?m)(\bset|^\s*#!.*)\s+(-[a-zA-Z]+\s+)*-[a-zA-Z]*e|errexit|\$\?`)
+// errexitPattern matches an option that ends a script at a failure.
+var errexitPattern = regexp.MustCompile(`(^| )(-[a-zA-Z]*e|errexit)`)
+
+// noticesFailures reports whether the script seems to notice a failure before its last command.
+func (c *Command) noticesFailures() bool {
+	setsErrexit := func(args []string) bool { return errexitPattern.MatchString(strings.Join(args, " ")) }
+	return strings.Contains(c.Text, "$?") || errexitPattern.MatchString(c.Runner.Interpreter) ||
+		slices.ContainsFunc(c.FindCalls("set"), setsErrexit)
+}
 
 // HiddenFailure returns a failure that stays hidden although the command runs with its [Runner].
 func (c *Command) HiddenFailure() (failure HiddenFailure, found bool) {
@@ -29,7 +35,7 @@ func (c *Command) HiddenFailure() (failure HiddenFailure, found bool) {
 	if c.Runner.Pipefail {
 		failure = HiddenFailure{c.pipes.beforeLaterCommands, "begin the script with set -e"}
 	}
-	if failure.Program == "" || (c.Runner.Pipefail && errexitPattern.MatchString(c.Text)) {
+	if failure.Program == "" || (c.Runner.Pipefail && c.noticesFailures()) {
 		failure = c.pipes.nested
 	}
 	return failure, failure.Program != ""
@@ -53,7 +59,7 @@ const maxPipelineDepth = 10
 
 func findPipes(text string, stmts []*syntax.Stmt) (f pipeFinder) {
 	if strings.Contains(text, "|") {
-		f.isHandled = handlesPipeFailures(stmts) || strings.Contains(interpreterOf(text), "pipefail")
+		f.isHandled = handlesPipeFailures(text, stmts)
 		f.functions = make(map[string]pipefailHazard)
 		f.visitStmts(stmts, noLaterCommands)
 	}
@@ -61,7 +67,11 @@ func findPipes(text string, stmts []*syntax.Stmt) (f pipeFinder) {
 }
 
 // handlesPipeFailures reports whether a script detects pipeline failures itself, with pipefail or PIPESTATUS.
-func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
+func handlesPipeFailures(text string, stmts []*syntax.Stmt) (handles bool) {
+	if !strings.Contains(text, "pipefail") && !strings.Contains(text, "PIPESTATUS") {
+		return false
+	}
+	handles = strings.Contains(interpreterOf(text), "pipefail")
 	walk(stmts, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.Stmt:
@@ -157,7 +167,8 @@ func (f *pipeFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands b
 		return
 	}
 	stmts, _ := parseScript(script)
-	inner := pipeFinder{isHandled: handlesPipeFailures(stmts), functions: map[string]pipefailHazard{}, depth: f.depth + 1}
+	inner := pipeFinder{functions: map[string]pipefailHazard{}, depth: f.depth + 1}
+	inner.isHandled = handlesPipeFailures(script, stmts)
 	inner.visitStmts(stmts, hasLaterCommands)
 	f.nested = cmp.Or(inner.hidden, inner.nested)
 }
@@ -187,6 +198,7 @@ func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool)
 	program := ""
 	for i, stage := range stages {
 		hazard := f.hazardOf(stage)
+		hazard.add(pipefailHazard{stopsReading: i > 0 && isCallTo(stage, "echo", "true", ":")})
 		_, isCall := stage.Cmd.(*syntax.CallExpr)
 		if hazard.stopsReading || (hazard.answers && (isCall || i < len(stages)-1)) {
 			f.failsSoundCommand = true
@@ -250,67 +262,4 @@ func firstCriticalProgram(stmts ...*syntax.Stmt) (name string) {
 		return name == ""
 	})
 	return name
-}
-
-// pipefailHazard says why a stage of a pipeline can cause a failure without anything being wrong.
-type pipefailHazard struct {
-	stopsReading bool // it may end before its input does, which kills the program before it
-	answers      bool // its exit code is an answer, or it never ends by itself
-}
-
-// These patterns match a call, written as its words with a space after each.
-const anyProgram = `(^| |\||bin/)` // also one that another program runs, as in "xargs grep"
-
-var (
-	stopsReadingPattern = regexp.MustCompile(strings.Join([]string{
-		`^(read|break|exit 0|true|:|echo|less|more|openssl x509) `,
-		anyProgram + `(head|cmp|\w*grep (.* )?(-\w*[qml]\w*|--quiet|--max-count\S*)) `,
-		`^sed .*[\d/;{ ][qQ]\d*[;} ]`,
-		`^(.?awk|perl) .*\b(exit|last)\b`,
-		`^dd .*count=`,
-	}, "|"))
-	answersPattern = regexp.MustCompile(strings.Join([]string{
-		`^(test|\[|expr|yes|rg|pgrep|pkill|pidof|ping6?|lsof|fuser|which|type|getent|id|host|nc|mountpoint|rpm) `,
-		`^(dpkg\S*|crontab -l|debsums|smartctl|aide|clamd?scan|rkhunter|needs-restarting|tcpdump|check_\S+) `,
-		`^(systemctl|service|yum|dnf|npm|composer) (.* )?(status|is-\w+|check-update|audit|outdated) `,
-		anyProgram + `(\w*grep|[sz]?diff|-detailed-exitcode) `,
-	}, "|"))
-)
-
-// hazardOf looks at all programs in a stage of a pipeline.
-func (f *pipeFinder) hazardOf(stage *syntax.Stmt) (hazard pipefailHazard) {
-	var loopCondition *syntax.Stmt
-	syntax.Walk(stage, func(n syntax.Node) bool {
-		switch n := n.(type) {
-		case *syntax.CmdSubst:
-			return false
-		case *syntax.WhileClause:
-			if len(n.Cond) > 0 {
-				loopCondition = n.Cond[0]
-			}
-		case *syntax.TestClause, *syntax.ArithmCmd:
-			hazard.answers = true
-		case *syntax.Stmt:
-			call, isCall := n.Cmd.(*syntax.CallExpr)
-			if !isCall || (n == loopCondition && isCallTo(n, "read")) {
-				break
-			}
-			args := append(StripPrefixCommands(callArgs(call)), "")
-			text := strings.Join(args, " ")
-			function := f.functions[args[0]]
-			readsInput := n == stage || !slices.Contains([]string{"echo", "true", ":"}, args[0])
-			expectsFailure := harmlessPrograms[args[0]] && discardsErrors(n)
-			hazard.stopsReading = hazard.stopsReading || function.stopsReading ||
-				(readsInput && stopsReadingPattern.MatchString(text))
-			hazard.answers = hazard.answers || function.answers || expectsFailure || answersPattern.MatchString(text)
-		}
-		return true
-	})
-	return hazard
-}
-
-func discardsErrors(stmt *syntax.Stmt) bool {
-	return slices.ContainsFunc(stmt.Redirs, func(r *syntax.Redirect) bool {
-		return r.N != nil && r.N.Value == "2" && path.Clean(r.Word.Lit()) == "/dev/null"
-	})
 }

@@ -18,6 +18,9 @@ func callArgs(call *syntax.CallExpr) []string {
 // wordText returns a shell word with its quotes removed. Variables are written as $NAME, and any other expansion as an
 // underscore.
 func wordText(w *syntax.Word) string {
+	if lit, ok := w.Parts[0].(*syntax.Lit); ok && len(w.Parts) == 1 && !strings.Contains(lit.Value, `\`) {
+		return lit.Value
+	}
 	var b strings.Builder
 	var add func(parts []syntax.WordPart, inDoubleQuotes bool)
 	add = func(parts []syntax.WordPart, inDoubleQuotes bool) {
