@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/script"
@@ -93,15 +95,28 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	if f.val.src.asciiOnly || f.val.kind != kindString {
 		return
 	}
-	isLookalike := func(c rune) bool { return lookalikes[c].description != "" }
-	if offset, program := command.FindUnquotedChar(isLookalike); offset >= 0 {
-		_, found := findLookalikeChar(r.job.Command[offset:])
-		warning := r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it, or quote it",
+	offset := command.FindUnquotedText(changesArgument)
+	isMisread := offset >= 0
+	if !isMisread {
+		offset = command.FindUnquotedText(func(_, text string) bool { return strings.ContainsFunc(text, isLookalike) })
+	}
+	if offset >= 0 {
+		within, found := findLookalikeChar(r.job.Command[offset:])
+		warning := r.warnf(f.posAtOffset(offset+within), r.keyPath(f.name), "retype it, or quote it",
 			"contains %s, which the shell treats as an ordinary character", found.description)
-		if program != "echo" {
+		if isMisread {
 			r.markMisread(warning)
 		}
 	}
+}
+
+// changesArgument reports whether unquoted text has a false space, or a false dash or quote where an option or a value
+// begins. Elsewhere these are ordinary typography.
+func changesArgument(program, text string) bool {
+	_, value, _ := strings.Cut(text, "=")
+	beginsFalsely := func(s string) bool { return strings.IndexFunc(s, isLookalike) == 0 && utf8.RuneCountInString(s) > 1 }
+	isFalseSpace := func(c rune) bool { return isLookalike(c) && !unicode.IsPunct(c) && !unicode.IsSymbol(c) }
+	return program != "echo" && (beginsFalsely(text) || beginsFalsely(value) || strings.ContainsFunc(text, isFalseSpace))
 }
 
 // checkScript reports where a command doesn't do what its text says, and notes if it needs more than /bin/sh.

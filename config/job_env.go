@@ -39,9 +39,12 @@ func (r jobReader) readEnv() {
 	for _, entry := range f.val.fields {
 		found, fix := script.FindUnexpandedShellSyntax(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.markMisread(r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
+			warning := r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
 				"set it in the command: "+fix,
-				"contains %s, which the command gets literally: nothing in env is expanded", found))
+				"contains %s, which the command gets literally: nothing in env is expanded", found)
+			if script.IsMisreadInEnv(entry.key.text, entry.val.text, isDefined) {
+				r.markMisread(warning)
+			}
 		}
 	}
 }

@@ -86,6 +86,7 @@ var keySynonyms = map[string]string{
 	"ulimit":                    "limits",
 	"rlimits":                   "limits",
 	"retries":                   "retry",
+	"timeout_seconds":           "timeout",
 	"max_time":                  "timeout",
 	"time_limit":                "timeout",
 	"desc":                      "description",
@@ -131,8 +132,8 @@ var nextJobKeySynonyms = map[string]string{
 	"triggers":   "after",
 }
 
-// argumentKeys lists the keys with which other schedulers pass arguments to a command.
-var argumentKeys = []string{"args", "arguments", "options", "job_args"}
+// commandKeys lists the keys with which other schedulers give a command arguments or conditions.
+var commandKeys = []string{"args", "arguments", "options", "job_args", "dry_run", "onlyif", "unless"}
 
 // disablingValueByKey recognizes attempts to disable a job, such as "enabled: false" or "paused: true". It maps each
 // such key to the value that means "disabled".
@@ -161,8 +162,8 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 	case afterKey != "" && f.val.kind == kindString:
 		hint = fmt.Sprintf("write in %s: %s: %s", replaceUnprintable(f.val.text), afterKey, r.job.Name)
 		message = f.name + " does nothing: the later job must name the earlier one"
-	case slices.Contains(argumentKeys, key):
-		hint = "write the arguments into command"
+	case slices.Contains(commandKeys, key):
+		hint, isMisread = "make it a part of command", !f.val.isEmptyOrFalse()
 	case isJob(f.val) || key == maintenanceKey:
 		hint = indentedJobHint
 	case intended == "":
@@ -178,6 +179,9 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 		other, hasIntended := r.mapping.field(intended)
 		isLabel := intended == "env" && !f.val.isListOrMap() && !strings.Contains(f.val.text, "=")
 		isMisread = hasEffect(intended) && !isLabel && (!hasIntended || other.key.line < r.mapping.line)
+		if isMisread && missingKeyEffects[intended] == "" {
+			hint += " If it is only a note, write _" + f.name
+		}
 		if !hasIntended && missingKeyEffects[intended] != "" {
 			message += ": " + missingKeyEffects[intended]
 		}

@@ -29,7 +29,7 @@ func TestResourcesAndUses(t *testing.T) {
 		jobYAML("overlap: wait\nallow_overlap: 'i know what i am doing!'"): "can't be combined with overlap",
 		jobYAML("pool: oracle"):                                            "uses",
 		jobYAML("on_failure: x"):                                           "write in x: after_failure: j",
-		jobYAML("args: x"):                                                 "write the arguments into command",
+		jobYAML("args: x"):                                                 "make it a part of command",
 	} {
 		if r := loadYAML(text); !strings.Contains(r.String(), want) {
 			t.Errorf("%s: problems = %s, want %q", text, r, want)

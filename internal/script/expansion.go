@@ -60,6 +60,14 @@ func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) b
 	return found, "export " + name + `="` + shownValue + `"; …`
 }
 
+// IsMisreadInEnv reports whether a variable's value has shell syntax that is certainly meant to be expanded. A password
+// may have any text, and a variable such as GIT_SSH_COMMAND is passed to a shell by the program that reads it.
+func IsMisreadInEnv(name, value string, isDefined func(name string) bool) bool {
+	mayBePassword := IsSecretName(name) && !pathListPattern.MatchString(value)
+	isCommand := strings.HasSuffix(name, "COMMAND") || strings.HasSuffix(name, "CMD")
+	return !mayBePassword && !isCommand && describeShellSyntax(name, value, isDefined) != ""
+}
+
 // describeShellSyntax describes the shell syntax in a variable's value, or returns "" if it finds none. It reports only
 // clear cases, because a password may also contain a $.
 func describeShellSyntax(name, value string, isDefined func(name string) bool) string {

@@ -76,24 +76,29 @@ func findSwallowedWords(call *syntax.CallExpr, redirects []*syntax.Redirect, joi
 		case i == 0 || strings.HasPrefix(args[i], "-"):
 		case firstOutput >= 0 && offsetOf(redirects[firstOutput].Pos()) < offset,
 			endsBefore(args[:i], args[i], word.Lit() != ""),
-			programPattern.MatchString(args[i]) && !takesProgram(args[:i]):
+			(programPattern.MatchString(args[i]) || (i > 1 && slices.Contains(commonPrograms, args[i]))) &&
+				!takesProgram(args[:i]):
 			effects[offset] = "it becomes arguments of " + path.Base(args[0]) + " and doesn't run"
 			return
 		}
 	}
 }
 
-// programPattern matches a word that is plainly a program.
-var programPattern = regexp.MustCompile(`^[^\s=:]*(\bs?bin/[^\s/*]+|[^\s/*]\.(sh|bash))$`)
+// programPattern matches a path that is plainly a program.
+var programPattern = regexp.MustCompile(`^[^\s=:]*(\bs?bin/[\w-]+(\d\.\d+|\.(py|pl|rb|php))?|[^\s/*]\.(sh|bash))$`)
+
+// commonPrograms are seldom the name of a file, a package or a subcommand.
+var commonPrograms = []string{"systemctl", "apt-get", "cd", "echo", "chown", "chmod", "find", "pg_dump", "mysqldump"}
 
 // programRunnerPattern matches the programs that run another one after some operands, or that read scripts.
-var programRunnerPattern = regexp.MustCompile(`^((ba|da|k|z|s)?sh|su|docker\S*|podman|kubectl|lxc|chroot|nsenter|ip|` +
-	`systemd-run|salt\S*|bundle|uv|poetry|pipenv|conda|scl|aws-vault|cronic|run-one|runitor|cronitor|parallel|shellcheck)$`)
+var programRunnerPattern = regexp.MustCompile(`lock|wrap|cron|^(s?sh|su|sg|docker.*|podman|kubectl|lxc|chroot|nsenter|` +
+	`ip|systemd-run|salt.*|ansible|bundle|uv|poetry|pipenv|conda|npx|scl|envdir|dotenv|gosu|su-exec|setuidgid|chpst|` +
+	`setpriv|unshare|eatmydata|aws-vault|run-.*|.*-run|with-.*|runitor|parallel|shellcheck)$`)
 
 // takesProgram reports whether the next argument of a call with these words may well be a program.
 func takesProgram(words []string) bool {
 	last := words[len(words)-1]
-	if last == "--" || last == "-c" || last == "exec" || last == "run" || strings.HasPrefix(last, "-exec") {
+	if last == "exec" || last == "run" || (strings.HasPrefix(last, "-") && !strings.Contains(last, "=")) {
 		return true
 	}
 	if len(words) > maxPrefixWords { // a long list of files
@@ -103,15 +108,21 @@ func takesProgram(words []string) bool {
 	if len(command) == 0 {
 		return true
 	}
-	operands := slices.DeleteFunc(command[1:], func(word string) bool { return strings.HasPrefix(word, "-") })
-	switch command[0] {
-	case "cp", "mv", "ln", "install", "rsync", "scp", "chmod", "chown", "tar":
-		return len(operands) < 2 || programPattern.MatchString(last) ||
-			(command[0] == "install" && len(operands) == 2) // the first is probably a mode
-	case "sh", "bash", "python", "python3", "php", "perl", "ruby", "node", "rm", "test", "[", ".", "source", "cat":
-		return len(operands) == 0 || (command[0] == "rm" && programPattern.MatchString(last))
+	operands := slices.DeleteFunc(command[1:], func(word string) bool {
+		return strings.HasPrefix(word, "-") || strings.Contains(word, "=")
+	})
+	switch program := strings.TrimRight(command[0], "0123456789."); program {
+	case "install":
+		return len(operands) < 3 || programPattern.MatchString(last) // the first is probably a mode
+	case "cp", "mv", "ln", "rsync", "scp", "chmod", "chown", "tar":
+		return len(operands) < 2 || programPattern.MatchString(last)
+	case "rm":
+		return len(operands) == 0 || programPattern.MatchString(last)
+	case "sh", "bash", "dash", "ksh", "zsh", "python", "php", "perl", "ruby", "node", "test", "[", "", "source", "cat":
+		return len(operands) == 0 || slices.Equal(operands, []string{"pipefail"})
+	default:
+		return programRunnerPattern.MatchString(program)
 	}
-	return programRunnerPattern.MatchString(command[0])
 }
 
 // maxPrefixWords is the length of the longest call whose program takesProgram looks for. That keeps it linear.

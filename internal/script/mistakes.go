@@ -33,7 +33,7 @@ func (c *Command) FindMistake(joins []int, isFolded bool) (mistake Mistake, foun
 	}
 	if c.language != "" && c.language != "bash" {
 		if what, offset := c.findBashSyntax(); what != "" {
-			return Mistake{offset, what + " needs Bash, but this script runs in sh", "write bash in place of sh"}, true
+			return Mistake{offset, what + " needs Bash, but this script runs in sh", "run it with bash instead"}, true
 		}
 	}
 
@@ -92,6 +92,7 @@ func (c *Command) findUnjoinedLine() (mistake Mistake, found bool) {
 // These patterns match the text after a command's last word, if its author meant it to go on.
 var (
 	spaceAfterBackslashPattern = regexp.MustCompile(`^[ \t]*\n[ \t]*\S`)
+	urlParameterPattern        = regexp.MustCompile(`^&\w+=`)
 	commentedOptionPattern     = regexp.MustCompile(`^[ \t]*(\\\n[ \t]*#.*|#.*\\)(\n[ \t]*#.*)*\\?\n[ \t]+[^\s#]`)
 )
 
@@ -104,6 +105,8 @@ func (c *Command) findCutLine(call *syntax.CallExpr) (mistake Mistake, found boo
 	switch {
 	case strings.HasPrefix(call.Args[0].Lit(), "-"), strings.HasPrefix(c.Text[offsetOf(call.Pos()):], "--"):
 		return Mistake{offsetOf(call.Pos()), "this option is run as a command, after the command has run without it", fix}, true
+	case urlParameterPattern.MatchString(after):
+		return Mistake{end, "this & ends the command, and starts it in the background", "put the argument in quotes"}, true
 	case strings.HasSuffix(before, ` \ `) && spaceAfterBackslashPattern.MatchString(after):
 		return Mistake{end - 1, "the space after this backslash ends the command", "delete the space"}, true
 	case (strings.HasPrefix(next, `\`) || strings.HasPrefix(next, "#")) && commentedOptionPattern.MatchString(after):

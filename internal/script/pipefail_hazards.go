@@ -15,11 +15,13 @@ import (
 type pipefailHazard struct {
 	stopsReading bool // it may end before its input does, which kills the program before it
 	answers      bool // its exit code is an answer, or it never ends by itself
+	hasPipe      bool // it has a pipeline of its own, which would inherit the option
 }
 
 func (h *pipefailHazard) add(other pipefailHazard) {
 	h.stopsReading = h.stopsReading || other.stopsReading
 	h.answers = h.answers || other.answers
+	h.hasPipe = h.hasPipe || other.hasPipe
 }
 
 var (
@@ -69,7 +71,7 @@ func hazardOfCall(args []string) (hazard pipefailHazard) {
 			followsGrep = followsGrep || isGrep
 			hazard.add(pipefailHazard{
 				stopsReading: word == "head" || word == "cmp" || (followsGrep && firstMatchPattern.MatchString(word)),
-				answers:      isGrep || word == "diff" || word == "sdiff" || word == "zdiff",
+				answers:      isGrep || word == "cmp" || word == "diff" || word == "sdiff" || word == "zdiff",
 			})
 		}
 	}
@@ -78,11 +80,14 @@ func hazardOfCall(args []string) (hazard pipefailHazard) {
 
 // hazardOf looks at all programs in a stage of a pipeline.
 func (f *pipeFinder) hazardOf(stage *syntax.Stmt) (hazard pipefailHazard) {
+	_, isSimpleCall := stage.Cmd.(*syntax.CallExpr)
 	var loopCondition *syntax.Stmt
 	syntax.Walk(stage, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.Word:
-			return false // the exit code of a $(…) in it doesn't count
+			return !isSimpleCall // the exit code of a $(…) in a simple stage doesn't count
+		case *syntax.BinaryCmd:
+			hazard.hasPipe = hazard.hasPipe || isPipe(n)
 		case *syntax.WhileClause:
 			if len(n.Cond) > 0 {
 				loopCondition = n.Cond[0]

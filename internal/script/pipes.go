@@ -2,6 +2,7 @@ package script
 
 import (
 	"cmp"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,8 +11,8 @@ import (
 )
 
 // A pipeline's exit code is that of its last program, so an earlier failure goes unnoticed. The shell's pipefail option
-// cures that, but applies to the whole script, and would also fail "report | head" and "grep x log | wc -l". This file
-// finds the pipelines that need the option, and those that forbid it.
+// cures that, but would also fail "report | head" and "grep x log | wc -l". So the option is set for single pipelines:
+// those that hide a failure, and that it can't fail wrongly.
 
 // HiddenFailure describes a pipeline after whose failure a command can still succeed.
 type HiddenFailure struct {
@@ -31,23 +32,46 @@ func (c *Command) noticesFailures() bool {
 
 // HiddenFailure returns a failure that stays hidden although the command runs with its [Runner].
 func (c *Command) HiddenFailure() (failure HiddenFailure, found bool) {
-	failure = c.pipes.hidden
-	if c.Runner.Pipefail {
-		failure = HiddenFailure{c.pipes.beforeLaterCommands, "begin the script with set -e"}
+	switch {
+	case c.pipes.incurable.Program != "":
+		return c.pipes.incurable, true
+	case !c.Runner.Pipefail && len(c.pipes.curable) > 0:
+		return HiddenFailure{c.pipes.curable[0].program, "write bash in place of sh in the first line"}, true
 	}
-	if failure.Program == "" || (c.Runner.Pipefail && c.noticesFailures()) {
-		failure = c.pipes.nested
+	i := slices.IndexFunc(c.pipes.curable, func(p curablePipe) bool { return p.hasLaterCommands })
+	if i < 0 || c.noticesFailures() {
+		return HiddenFailure{}, false
 	}
-	return failure, failure.Program != ""
+	return HiddenFailure{c.pipes.curable[i].program, "begin the script with set -e"}, true
+}
+
+// textWithPipefail returns the command with a subshell around each pipeline that needs pipefail. A pipeline's programs
+// run in subshells anyway. A shell that lacks the option ignores it.
+func (c *Command) textWithPipefail() string {
+	var b strings.Builder
+	copied := 0
+	for _, pipe := range c.pipes.curable {
+		if pipe.start >= copied { // an inner pipeline has the option already
+			b.WriteString(c.Text[copied:pipe.start] + " (command set -o pipefail 2> /dev/null; ")
+			b.WriteString(c.Text[pipe.start:pipe.end] + " )")
+			copied = pipe.end
+		}
+	}
+	return b.String() + c.Text[copied:]
+}
+
+// curablePipe is a pipeline that hides a failure of program, and whose other results pipefail doesn't change.
+type curablePipe struct {
+	start, end       int // offsets in the command
+	program          string
+	hasLaterCommands bool
 }
 
 // pipeFinder visits the pipelines whose exit codes a script may use. That leaves out those in arguments, as in
 // kill $(…), those in the background, and those before "|| true".
 type pipeFinder struct {
-	hidden              HiddenFailure // the first failure that a pipeline of this shell hides
-	nested              HiddenFailure // the same for a shell that the script starts, as with sh -c
-	beforeLaterCommands string        // the first hidden program after whose pipeline the script goes on
-	failsSoundCommand   bool          // pipefail could fail a pipeline that has done its work
+	curable   []curablePipe // in the order of their beginnings
+	incurable HiddenFailure // the first failure that pipefail can't show, also because it is in sh -c or ssh
 
 	isHandled bool                      // the script itself uses pipefail or PIPESTATUS
 	functions map[string]pipefailHazard // the shell functions declared so far
@@ -66,17 +90,18 @@ func findPipes(text string, stmts []*syntax.Stmt) (f pipeFinder) {
 	return f
 }
 
-// handlesPipeFailures reports whether a script detects pipeline failures itself, with pipefail or PIPESTATUS.
+// handlesPipeFailures reports whether a script takes care of its pipelines itself, as with pipefail or PIPESTATUS.
 func handlesPipeFailures(text string, stmts []*syntax.Stmt) (handles bool) {
-	if !strings.Contains(text, "pipefail") && !strings.Contains(text, "PIPESTATUS") {
+	if !strings.Contains(text, "pipe") && !strings.Contains(text, "PIPESTATUS") {
 		return false
 	}
 	handles = strings.Contains(interpreterOf(text), "pipefail")
 	walk(stmts, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.Stmt:
-			if isCallTo(n, "set", "shopt") && slices.Contains(callArgs(n.Cmd.(*syntax.CallExpr)), "pipefail") {
-				handles = true
+			if isCallTo(n, "set", "shopt") {
+				args := callArgs(n.Cmd.(*syntax.CallExpr))
+				handles = handles || slices.Contains(args, "pipefail") || slices.Contains(args, "lastpipe")
 			}
 		case *syntax.ParamExp:
 			if n.Param != nil && n.Param.Value == "PIPESTATUS" {
@@ -163,60 +188,88 @@ func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands boo
 // visitNestedScript looks for hidden failures in the SCRIPT of a call such as "bash -c SCRIPT". It ignores other calls.
 func (f *pipeFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands bool) {
 	script, shouldCheck := nestedShellScript(callArgs(call))
-	if !shouldCheck || f.nested.Program != "" {
+	if !shouldCheck || f.incurable.Program != "" {
 		return
 	}
 	stmts, _ := parseScript(script)
 	inner := pipeFinder{functions: map[string]pipefailHazard{}, depth: f.depth + 1}
 	inner.isHandled = handlesPipeFailures(script, stmts)
 	inner.visitStmts(stmts, hasLaterCommands)
-	f.nested = cmp.Or(inner.hidden, inner.nested)
+	f.incurable = inner.incurable
+	if len(inner.curable) > 0 {
+		f.incurable = newIncurableFailure(inner.curable[0].program, inner.curable[0].hasLaterCommands)
+	}
+}
+
+func newIncurableFailure(program string, hasLaterCommands bool) HiddenFailure {
+	if hasLaterCommands {
+		return HiddenFailure{program, "run the pipe with bash -e -o pipefail -c '…'"}
+	}
+	return HiddenFailure{program, "run the pipe with bash -o pipefail -c '…'"}
 }
 
 // visitBinaryCmd visits a command of the form "a | b", "a && b" or "a || b".
 func (f *pipeFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
 	switch {
-	case cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll:
+	case isPipe(cmd):
 		f.visitPipeline(appendStages(nil, cmd), hasLaterCommands)
 		return
 	case cmd.Op == syntax.AndStmt:
 		f.visitStmt(cmd.X, hasLaterCommands)
-	case !isCallTo(cmd.Y, "true", ":"): // with "|| true", the script ignores a failure on purpose
+	case !isPipe(cmd.X.Cmd) || !isCallTo(cmd.Y, "true", ":"): // with "|| true", a failure is ignored on purpose
 		f.visitStmt(cmd.X, noLaterCommands)
 	}
 	f.visitStmt(cmd.Y, hasLaterCommands)
 }
 
+func isPipe(cmd syntax.Command) bool {
+	binary, ok := cmd.(*syntax.BinaryCmd)
+	return ok && (binary.Op == syntax.Pipe || binary.Op == syntax.PipeAll)
+}
+
 func appendStages(stages []*syntax.Stmt, pipe *syntax.BinaryCmd) []*syntax.Stmt {
-	if left, ok := pipe.X.Cmd.(*syntax.BinaryCmd); ok && (left.Op == syntax.Pipe || left.Op == syntax.PipeAll) {
-		return append(appendStages(stages, left), pipe.Y)
+	if isPipe(pipe.X.Cmd) {
+		return append(appendStages(stages, pipe.X.Cmd.(*syntax.BinaryCmd)), pipe.Y)
 	}
 	return append(stages, pipe.X, pipe.Y)
 }
 
 func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool) {
-	program := ""
+	program, isCurable := "", true
 	for i, stage := range stages {
 		hazard := f.hazardOf(stage)
 		hazard.add(pipefailHazard{stopsReading: i > 0 && isCallTo(stage, "echo", "true", ":")})
 		_, isCall := stage.Cmd.(*syntax.CallExpr)
-		if hazard.stopsReading || (hazard.answers && (isCall || i < len(stages)-1)) {
-			f.failsSoundCommand = true
+		answerCounts := isCall || hazard.hasPipe || i < len(stages)-1 // a last loop may test what it likes
+		if (hazard.stopsReading && (i > 0 || !isCall)) || (hazard.answers && answerCounts) {
+			isCurable = false
 		}
 		if i > 0 && program == "" && !hazard.stopsReading && !f.isHandled {
 			program = hiddenProgram(stages[i-1], stage)
 		}
 	}
 
-	if program != "" {
-		fix := "run the pipe with bash -o pipefail -c '…'"
-		if hasLaterCommands {
-			fix = "run the pipe with bash -e -o pipefail -c '…'"
-			f.beforeLaterCommands = cmp.Or(f.beforeLaterCommands, program)
-		}
-		f.hidden = cmp.Or(f.hidden, HiddenFailure{program, fix})
+	last := stages[len(stages)-1]
+	if program != "" && isCurable {
+		start, _ := extentOf(stages[0])
+		_, end := extentOf(last)
+		f.curable = append(f.curable, curablePipe{start, end, program, hasLaterCommands})
+	} else if program != "" {
+		f.incurable = cmp.Or(f.incurable, newIncurableFailure(program, hasLaterCommands))
 	}
-	f.visitInner(stages[len(stages)-1], hasLaterCommands)
+	f.visitInner(last, hasLaterCommands)
+}
+
+// extentOf returns the offsets of a statement's command and redirections, without a ! or a here-document's lines.
+func extentOf(stmt *syntax.Stmt) (start, end int) {
+	start = math.MaxInt
+	if stmt.Cmd != nil {
+		start, end = offsetOf(stmt.Cmd.Pos()), offsetOf(stmt.Cmd.End())
+	}
+	for _, redirect := range stmt.Redirs {
+		start, end = min(start, offsetOf(redirect.Pos())), max(end, offsetOf(redirect.Word.End()))
+	}
+	return start, end
 }
 
 // hiddenProgram returns the program in one stage of a pipeline whose failure would matter, or "".

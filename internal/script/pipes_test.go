@@ -1,7 +1,6 @@
 package script
 
 import (
-	"cmp"
 	"strings"
 	"testing"
 )
@@ -67,7 +66,10 @@ func TestPipesThatHideFailure(t *testing.T) {
 		strings.Repeat("( ", 16000) + "a | b" + strings.Repeat(" )", 5): "",
 	} {
 		pipes := Parse(command, nil).pipes
-		hidden := cmp.Or(pipes.hidden, pipes.nested)
+		hidden := pipes.incurable
+		if len(pipes.curable) > 0 {
+			hidden = newIncurableFailure(pipes.curable[0].program, pipes.curable[0].hasLaterCommands)
+		}
 		got := hidden.Program
 		if strings.Contains(hidden.Fix, " -e ") {
 			got += ", and more follows"
@@ -87,9 +89,9 @@ func TestHiddenFailureIsReportedOnlyIfItStaysHidden(t *testing.T) {
 		"pg_dump a | gzip > new || exit\nrm old":           "",
 		"#!/usr/bin/python3\nprint(a | b)":                 "",
 		"pg_dump a | gzip > new\nrm old":                   "set -e",
-		"#!/bin/sh\npg_dump a | gzip > new":                "bash -o pipefail",
+		"#!/bin/sh\npg_dump a | gzip > new":                "bash in place of sh",
 		"pg_dump a | grep -v '^--' | gzip > new":           "bash -o pipefail",
-		"pg_dump a | gzip > new && ls -t | head -n 1":      "bash -o pipefail",
+		"pg_dump a | gzip > new && ls -t | head -n 1":      "",
 		"tar c . | gzip > a && sh -c 'pg_dump | gzip > b'": "bash -o pipefail",
 	} {
 		got, found := Parse(command, nil).HiddenFailure()

@@ -1,7 +1,7 @@
 package script
 
 import (
-	"slices"
+	"regexp"
 	"strings"
 
 	"github.com/syscollective/saltpeter/internal/cache"
@@ -15,7 +15,7 @@ import (
 type Runner struct {
 	Interpreter string // the program and options of the command's #! line
 	BashSyntax  string // the first part of a command without such a line that needs Bash, such as "&>"
-	Pipefail    bool   // a pipe fails if any of its programs does
+	Pipefail    bool   // the pipes that would hide a failure fail if any of their programs does
 }
 
 // String describes the runner for people, as in "Bash, because of &>".
@@ -35,62 +35,78 @@ func (r Runner) String() string {
 	return "/bin/sh"
 }
 
-type runnerKey struct{ command, bashVariablesInEnv string }
+type planKey struct{ command, bashVariablesInEnv string }
 
-// runners saves parsing a command again for each of its machines.
-var runners = cache.New[runnerKey, Runner](1000)
+type plan struct {
+	runner Runner
+	line   string
+}
 
-// RunnerOf returns the [Command.Runner] of a command.
-func RunnerOf(command string, env map[string]string) Runner {
-	key := runnerKey{command: command}
+// plans saves parsing a command again for each of its machines.
+var plans = cache.New[planKey, plan](1000)
+
+func planOf(command string, env map[string]string) plan {
+	key := planKey{command: command}
 	for _, name := range bashVariables {
 		if _, isSet := env[name]; isSet {
 			key.bashVariablesInEnv += name + " "
 		}
 	}
-	if runner, ok := runners.Get(key); ok {
-		return runner
+	if cached, ok := plans.Get(key); ok {
+		return cached
 	}
-	return runners.Add(key, Parse(command, env).Runner)
+	c := Parse(command, env)
+	return plans.Add(key, plan{c.Runner, c.line()})
 }
 
-// CommandLine returns the text with which /bin/sh runs a command under its [Runner]. The text has the command only
-// once, as $1, because the kernel limits the length of an argument.
-func CommandLine(command string, env map[string]string) string {
-	r := RunnerOf(command, env)
-	switch {
-	case r.Interpreter != "":
-		return "set -- " + plain.ShellQuote(strings.TrimLeft(command, " \t\n")) + "\n" + r.interpreterLines()
-	case r.BashSyntax != "":
-		return "set -- " + plain.ShellQuote(command) + "\n" + r.bashLines()
-	case r.Pipefail:
-		return "set -- " + plain.ShellQuote(command) + "\n" + pipefailLines
+// RunnerOf returns the [Command.Runner] of a command.
+func RunnerOf(command string, env map[string]string) Runner { return planOf(command, env).runner }
+
+// CommandLine returns the text with which /bin/sh runs a command under its [Runner].
+func CommandLine(command string, env map[string]string) string { return planOf(command, env).line }
+
+// line has the command only once, as $1, because the kernel limits the length of an argument.
+func (c *Command) line() string {
+	text, lines := c.Text, pipefailLines
+	if c.Runner.Pipefail {
+		text = c.textWithPipefail()
 	}
-	return command
+	switch {
+	case c.Runner.Interpreter != "":
+		text, lines = strings.TrimLeft(text, " \t\n"), c.Runner.interpreterLines()
+	case c.Runner.BashSyntax != "":
+		lines = c.bashLines()
+	case !c.Runner.Pipefail:
+		return text
+	}
+	return "set -- " + plain.ShellQuote(text) + "\n" + lines
 }
 
 const (
 	findBash     = `sp_bash=/bin/bash; [ -x $sp_bash ] || sp_bash=$(command -v bash)` + "\n"
-	tryPipefail  = `command set -o pipefail 2> /dev/null`
 	evalArgument = `eval "shift; $1"`
 
-	// pipefailLines changes as little else as possible. It keeps /bin/sh if that has the option. Otherwise Bash takes
-	// the place of dash, and must also end at a missing "." file and expand the backslashes of echo.
-	pipefailLines = findBash + tryPipefail + ` || [ ! -x "$sp_bash" ] ||
-exec "$sp_bash" --posix -o pipefail -c 'echo() { builtin echo -e "$@"; }; '"$1" "$0"
+	// pipefailLines keeps /bin/sh if that has the option. Otherwise Bash takes the place of dash, and must also expand
+	// the backslashes of echo.
+	pipefailLines = findBash + `command set +o pipefail 2> /dev/null || [ ! -x "$sp_bash" ] ||
+exec "$sp_bash" --posix -c 'echo() { builtin echo -e "$@"; }; '"$1" "$0"
 ` + evalArgument
 )
 
-// bashLines falls back on a /bin/sh that knows [[, such as BusyBox's, because that knows much of Bash's syntax.
-func (r Runner) bashLines() string {
-	options, fallbackOptions := "", ""
-	if r.Pipefail {
-		options, fallbackOptions = "-o pipefail ", tryPipefail+"\n"
+// notPOSIXPattern matches what Bash's POSIX mode forbids: <(…), a source in the current directory, and f-g().
+var notPOSIXPattern = regexp.MustCompile(`[<>]\(|\bsource\s+[\w.-]+(\s|;|$)|function\s+\w*[-.:]|[-.:]\w+ ?\(\)`)
+
+// bashLines prefers Bash's POSIX mode, which like any /bin/sh ends a script at a missing "." file. It falls back on a
+// /bin/sh that knows [[, such as BusyBox's, because that knows much of Bash's syntax.
+func (c *Command) bashLines() string {
+	mode := "--posix"
+	if notPOSIXPattern.MatchString(c.Text) {
+		mode = "--norc"
 	}
-	message := "error: the command needs Bash, because of " + r.BashSyntax + ", but Bash is not installed"
-	return findBash + `[ -x "$sp_bash" ] && exec "$sp_bash" --norc ` + options + `-c "$1" "$0"
+	message := "error: the command needs Bash, because of " + c.Runner.BashSyntax + ", but Bash is not installed"
+	return findBash + `[ -x "$sp_bash" ] && exec "$sp_bash" ` + mode + ` -c "$1" "$0"
 command -v '[[' > /dev/null || { echo ` + plain.ShellQuote(message) + ` >&2; exit 127; }
-` + fallbackOptions + evalArgument
+` + evalArgument
 }
 
 // interpreterLines writes the script to a private file, because many interpreters can't read one from a pipe. The file
@@ -99,10 +115,6 @@ func (r Runner) interpreterLines() string {
 	words := strings.Fields(r.Interpreter)
 	if len(words) > 1 && strings.HasPrefix(words[1], "-S") { // env splits the rest by its own rules
 		words = []string{words[0], strings.TrimSpace(r.Interpreter[len(words[0]):])}
-	}
-	if r.Pipefail {
-		words = slices.DeleteFunc(words, func(word string) bool { return word == "-" || word == "--" })
-		words = append(words, "-o", "pipefail")
 	}
 	for i, word := range words {
 		words[i] = plain.ShellQuote(word)

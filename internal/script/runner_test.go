@@ -39,6 +39,15 @@ var soundCommands = []string{
 	`dump | sh -c 'head -n 1'`,
 	`dump | cmp -s - one || echo differs`,
 	`dump | true`,
+	`dump | cksum; dump | grep -q 1 && echo alert || true`,
+	`dump | cksum; echo "$(dump | grep -q 1 && echo found)"`,
+	`dump | cksum && ls -t missing*.gz | tail -n +8 | xargs -r rm`,
+	`dump | tail -n 1 | while read n; do grep nothing one | wc -l; done`,
+	`set -e; ! dump | cksum; echo went on`,
+	"n=`dump | tr -d \\\\n | wc -c` && echo $n",
+	`case a in a) dump | cksum;; esac; f() { dump | cksum; }; f; (dump|cksum)`,
+	`< one cksum | > sum cat; cat sum`,
+	`. ./missing; echo deleting &> /dev/stdout`,
 	`first() { head -n 1; }; dump | first`,
 	`matches() { grep nothing one; }; matches | wc -l`,
 	`yes | cp -i one old 2> /dev/null; cat old`,
@@ -151,6 +160,13 @@ func TestCommandsDoWhatTheirTextSays(t *testing.T) {
 		{`broken | gzip > new || echo failed`, result{"failed\n", 0}},
 		{`broken | gzip > new && ls -t | tail -n +8 | xargs -r rm`, result{"", 3}},
 		{`cat missing.sql | cksum > sum && echo deleting`, result{"", 1}},
+		{`broken | gzip > new && rm old && echo deleted || true; ls old`, result{"old\n", 0}},
+		{"set -e\nls -t | head -n 1 > /dev/null\nbroken | gzip > new\necho deleting", result{"", 3}},
+		{"broken <<END | gzip > new && echo deleting\ninput\nEND", result{"", 3}},
+		{"broken |\n  # packed\n  gzip \\\n  > new # at last", result{"", 3}},
+		{`declare -A limit=([/var]=90); echo ${limit[/var]}; broken | cat`, result{"90\nhalf\n", 3}},
+		{`echo 'echo sourced' > env.sh; source env.sh`, result{"sourced\n", 0}},
+		{"#!/bin/bash -e # the backup\nbroken\necho deleting", result{"half\n", 3}},
 		{`false | gzip > new`, result{"", 1}},
 		{`(cd tmp && broken) | (cd tmp && cat > new)`, result{"", 3}},
 		{`broken | while read line; do if [ "$line" ]; then echo "$line"; fi; done`, result{"half\n", 3}},
@@ -239,6 +255,9 @@ func FuzzCommand(f *testing.F) {
 		if isPlain := !strings.ContainsAny(text, "\x00\r") && strings.ToValidUTF8(text, "") == text; isPlain && line != text {
 			if _, err := parseScript(line); err != nil {
 				t.Errorf("%v in %s", err, line)
+			}
+			if _, err := parseScript(command.textWithPipefail()); err != nil && command.Runner.Pipefail {
+				t.Errorf("%v in %s", err, command.textWithPipefail())
 			}
 		}
 	})

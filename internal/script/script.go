@@ -5,6 +5,7 @@ package script
 import (
 	"errors"
 	"path"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -45,7 +46,7 @@ func Parse(text string, env map[string]string) *Command {
 		c.Runner.BashSyntax, _ = c.findBashSyntax()
 	}
 	if c.language == "" || c.language == "bash" {
-		c.Runner.Pipefail = c.pipes.hidden.Program != "" && !c.pipes.failsSoundCommand
+		c.Runner.Pipefail = len(c.pipes.curable) > 0
 	}
 	return c
 }
@@ -54,6 +55,7 @@ func Parse(text string, env map[string]string) *Command {
 func interpreterOf(text string) string {
 	firstLine, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if interpreter, found := strings.CutPrefix(firstLine, "#!"); found {
+		interpreter, _, _ = strings.Cut(interpreter, " #")
 		return strings.TrimSpace(interpreter)
 	}
 	return ""
@@ -63,6 +65,8 @@ func interpreterOf(text string) string {
 func (c *Command) IsShellScript() bool {
 	return slices.Contains([]string{"", "sh", "dash", "ash", "bash"}, c.language)
 }
+
+var arrayKeyPattern = regexp.MustCompile(`\[[\w./:@-]+\]`)
 
 var bashParsers = sync.Pool{New: func() any { return syntax.NewParser(syntax.KeepComments(true)) }}
 
@@ -75,6 +79,13 @@ func parseScript(text string) ([]*syntax.Stmt, error) {
 		return file.Stmts, nil
 	}
 	if file, posixErr := parsePOSIX(text); posixErr == nil {
+		return file.Stmts, nil
+	}
+
+	// The parser takes every subscript for arithmetic, but the key of an associative array can be any word.
+	blankOut := func(key string) string { return "[" + strings.Repeat("_", len(key)-2) + "]" }
+	withoutKeys := arrayKeyPattern.ReplaceAllStringFunc(text, blankOut)
+	if file, keyErr := parser.Parse(shallowReader{strings.NewReader(withoutKeys)}, ""); keyErr == nil {
 		return file.Stmts, nil
 	}
 	return nil, err

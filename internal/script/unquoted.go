@@ -2,7 +2,6 @@ package script
 
 import (
 	"slices"
-	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
 )
@@ -40,13 +39,13 @@ func firstUnquotedVariable(call *syntax.CallExpr, shouldCheck func(name string) 
 	return ""
 }
 
-// FindUnquotedChar returns the offset of the first unquoted character in a call for which matches returns true, and the
-// program of that call. The offset is -1 if there is none.
-func (c *Command) FindUnquotedChar(matches func(rune) bool) (offset int, program string) {
+// FindUnquotedText returns the offset of the first unquoted part of a call's word for which matches returns true, or
+// -1. matches also gets the call's program.
+func (c *Command) FindUnquotedText(matches func(program, text string) bool) (offset int) {
 	offset = -1
 	walk(c.stmts, func(node syntax.Node) bool {
 		call, isCall := node.(*syntax.CallExpr)
-		if !isCall || offset >= 0 {
+		if !isCall {
 			return offset < 0
 		}
 		words := slices.Clone(call.Args)
@@ -57,13 +56,12 @@ func (c *Command) FindUnquotedChar(matches func(rune) bool) (offset int, program
 		}
 		for _, word := range words {
 			for _, part := range word.Parts {
-				if lit, ok := part.(*syntax.Lit); ok && offset < 0 && strings.ContainsFunc(lit.Value, matches) {
-					offset = offsetOf(lit.Pos()) + strings.IndexFunc(c.Text[offsetOf(lit.Pos()):], matches)
-					program = wordText(words[0])
+				if lit, ok := part.(*syntax.Lit); ok && offset < 0 && matches(words[0].Lit(), lit.Value) {
+					offset = offsetOf(lit.Pos())
 				}
 			}
 		}
 		return offset < 0
 	})
-	return offset, program
+	return offset
 }

@@ -165,8 +165,7 @@ func (e *cronEntry) toJob() Job {
 			j.Cwd = v.Value // cron starts commands in $HOME
 		}
 		// The configuration refuses a value such as $HOME/bin in env. Cron passes it on as it is written.
-		found, _ := script.FindUnexpandedShellSyntax(v.Name, v.Value, isDefined)
-		if found != "" && syntax.ValidName(v.Name) {
+		if script.IsMisreadInEnv(v.Name, v.Value, isDefined) && syntax.ValidName(v.Name) {
 			fmt.Fprintf(&exports, "export %s=%s; ", v.Name, plain.ShellQuote(v.Value))
 		} else {
 			j.Env = append(j.Env, v)

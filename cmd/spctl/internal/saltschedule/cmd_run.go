@@ -115,7 +115,7 @@ func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 		}
 		value := fmt.Sprint(variables[name])
 		isDefined := func(other string) bool { return variables[other] != nil }
-		if found, _ := script.FindUnexpandedShellSyntax(name, value, isDefined); found != "" {
+		if script.IsMisreadInEnv(name, value, isDefined) {
 			return nil, false // the configuration refuses a value such as $HOME/bin in env
 		}
 		env = append(env, crontab.Variable{Name: name, Value: value})
