@@ -164,6 +164,8 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 		message = f.name + " does nothing: the later job must name the earlier one"
 	case slices.Contains(commandKeys, key):
 		hint, isMisread = "make it a part of command", !f.val.isEmptyOrFalse()
+	case f.val.kind == kindNull && f.followsComma():
+		hint, message = "put the whole value in quotes", "a comma has ended the value before "+f.name
 	case isJob(f.val) || key == maintenanceKey:
 		hint = indentedJobHint
 	case intended == "":
@@ -192,6 +194,12 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 		return
 	}
 	r.markMisread(r.warnIgnoredf(f.key.pos(), r.keyPath(f.name), hint, "%s", message), intended)
+}
+
+// followsComma reports whether f is the rest of a value, as the b in {command: echo a, b}.
+func (f yamlField) followsComma() bool {
+	line := f.key.src.line(f.key.line)
+	return f.val.text == "" && strings.HasSuffix(strings.TrimSpace(line[:f.key.src.byteOffsetOfChar(f.key.line, f.key.charCol-1)]), ",")
 }
 
 // intendedKey returns the key that name is a synonym of, or else the most similar one of keys, or "".

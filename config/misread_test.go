@@ -63,6 +63,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 		reboot + "  check: a\n  check: b",
 
 		"command: ! grep -q a b",
+		"command: |\n  # Tidy up\n  #!/bin/bash -e  \n  tidy",
 		"command: rsync –dry-run a b",
 		"command: dump &gt; file",
 		"command: salt-call state.apply queue=True",
@@ -262,15 +263,16 @@ web: {<<: *defaults, schedule: never, targets: a, command: web}
 	}
 }
 
-func TestNewEntryThatWouldNeverRun(t *testing.T) {
+func TestNewEntryThatIsMisread(t *testing.T) {
 	for entry, wantOK := range map[string]bool{
-		"j: {cron: '0 3 * * *', targets: a, command: c}":   false,
-		"j: {shedule: '@daily', targets: a, command: c}":   false,
-		"j: {depends_on: other, targets: a, command: c}":   false,
-		".j: {cron: '0 3 * * *', targets: a, command: c}":  true,
-		"j: {_schedule: '@daily', targets: a, command: c}": true,
-		"j: {targets: a, command: c}":                      true,
-		"j: {min: 0, huor: 3, targets: a, command: c}":     true,
+		"j: {cron: '0 3 * * *', targets: a, command: c}":     false,
+		"j: {shedule: '@daily', targets: a, command: c}":     false,
+		"j: {schedule: never, targets: a, command: ls a, b}": false,
+		"j: {depends_on: other, targets: a, command: c}":     false,
+		".j: {cron: '0 3 * * *', targets: a, command: c}":    true,
+		"j: {_schedule: '@daily', targets: a, command: c}":   true,
+		"j: {targets: a, command: c}":                        true,
+		"j: {min: 0, huor: 3, targets: a, command: c}":       true,
 	} {
 		if got := checkEdit(t, otherJob, otherJob+entry); got.OK() != wantOK {
 			t.Errorf("%s: got\n%swant valid = %t", entry, got, wantOK)

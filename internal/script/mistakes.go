@@ -26,6 +26,9 @@ func (c *Command) FindMistake(joins []int, isFolded bool) (mistake Mistake, foun
 	if c.parseErr != nil {
 		return c.explainParseError(joins)
 	}
+	if match := lateInterpreterPattern.FindStringIndex(c.Text); match != nil && c.Runner.Interpreter == "" {
+		return Mistake{match[1] - 1, "#! has an effect only in the command's first line", "move this line to the top"}, true
+	}
 	if isFolded {
 		if mistake, found = c.findUnjoinedLine(); found {
 			return mistake, true
@@ -50,6 +53,9 @@ func (c *Command) FindMistake(joins []int, isFolded bool) (mistake Mistake, foun
 	})
 	return mistake, found
 }
+
+// lateInterpreterPattern matches a #! line after comments.
+var lateInterpreterPattern = regexp.MustCompile(`^(\s*#.*\n)+?\s*#! ?/`)
 
 // arithmeticErrorPattern matches the parser's errors about arithmetic and subscripts. A shell reads those only after it
 // has expanded their variables, so they may well be valid.

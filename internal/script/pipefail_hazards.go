@@ -28,7 +28,7 @@ var (
 	// stopsReadingWith and answersWith map programs to the arguments with which they do that.
 	anyArguments     = regexp.MustCompile(``)
 	stopsReadingWith = map[string]*regexp.Regexp{
-		"read": anyArguments, "break": anyArguments, "less": anyArguments, "more": anyArguments,
+		"read": anyArguments, "break": anyArguments, "file": anyArguments, "less": anyArguments, "more": anyArguments,
 		"exit":    regexp.MustCompile(`^0$`),
 		"sed":     regexp.MustCompile(`(^|[\d/;{ ])[qQ]\d*([;} ]|$)`),
 		"awk":     exitPattern,

@@ -3,6 +3,7 @@ package script
 import (
 	"cmp"
 	"math"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -187,17 +188,30 @@ func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands boo
 
 // visitNestedScript looks for hidden failures in the SCRIPT of a call such as "bash -c SCRIPT". It ignores other calls.
 func (f *pipeFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands bool) {
-	script, shouldCheck := nestedShellScript(callArgs(call))
-	if !shouldCheck || f.incurable.Program != "" {
+	args := callArgs(call)
+	script, shouldCheck := nestedShellScript(args)
+	if !shouldCheck {
 		return
 	}
 	stmts, _ := parseScript(script)
 	inner := pipeFinder{functions: map[string]pipefailHazard{}, depth: f.depth + 1}
 	inner.isHandled = handlesPipeFailures(script, stmts)
 	inner.visitStmts(stmts, hasLaterCommands)
-	f.incurable = inner.incurable
-	if len(inner.curable) > 0 {
-		f.incurable = newIncurableFailure(inner.curable[0].program, inner.curable[0].hasLaterCommands)
+	f.incurable = cmp.Or(f.incurable, inner.incurable)
+
+	// Between single quotes, the option can be added in the same way. But only Bash is certain to have it.
+	i := nestedScriptIndex(args)
+	quoted, isQuoted := call.Args[i].Parts[0].(*syntax.SglQuoted)
+	isBash := slices.ContainsFunc(args[:i], func(arg string) bool { return path.Base(arg) == "bash" })
+	for _, pipe := range inner.curable {
+		if !isBash || !isQuoted || quoted.Value != script || quoted.Dollar {
+			f.incurable = cmp.Or(f.incurable, newIncurableFailure(pipe.program, pipe.hasLaterCommands))
+			break
+		}
+		pipe.start += offsetOf(quoted.Pos()) + 1
+		pipe.end += offsetOf(quoted.Pos()) + 1
+		pipe.hasLaterCommands = pipe.hasLaterCommands && !errexitPattern.MatchString(strings.Join(args, " "))
+		f.curable = append(f.curable, pipe)
 	}
 }
 
@@ -235,6 +249,7 @@ func appendStages(stages []*syntax.Stmt, pipe *syntax.BinaryCmd) []*syntax.Stmt 
 }
 
 func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool) {
+	last := stages[len(stages)-1]
 	program, isCurable := "", true
 	for i, stage := range stages {
 		hazard := f.hazardOf(stage)
@@ -245,11 +260,10 @@ func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool)
 			isCurable = false
 		}
 		if i > 0 && program == "" && !hazard.stopsReading && !f.isHandled {
-			program = hiddenProgram(stages[i-1], stage)
+			program = hiddenProgram(stages[i-1], stage, last)
 		}
 	}
 
-	last := stages[len(stages)-1]
 	if program != "" && isCurable {
 		start, _ := extentOf(stages[0])
 		_, end := extentOf(last)
@@ -273,12 +287,15 @@ func extentOf(stmt *syntax.Stmt) (start, end int) {
 }
 
 // hiddenProgram returns the program in one stage of a pipeline whose failure would matter, or "".
-func hiddenProgram(stage, next *syntax.Stmt) string {
-	// In "cat dump.sql | psql", a missing file means that the work isn't done. A pattern may well match nothing.
-	if isCallTo(stage, "cat") && !discardsErrors(stage) && firstCriticalProgram(next) != "" {
-		files := strings.Join(callArgs(stage.Cmd.(*syntax.CallExpr))[1:], "")
-		if files != "" && !strings.ContainsAny(files, "*?[") {
-			return "cat"
+func hiddenProgram(stage, next, last *syntax.Stmt) string {
+	// In "cat dump.sql | psql" and "find /srv | cpio -o", a missing file means that the work isn't done. But a pattern
+	// may well match nothing.
+	isCopied := isCallTo(stage, "cat") && firstCriticalProgram(next, last) != ""
+	isArchived := isCallTo(stage, "find") && isCallTo(next, "tar", "cpio", "pax", "zip", "rsync")
+	if (isCopied || isArchived) && !discardsErrors(stage) {
+		args := callArgs(stage.Cmd.(*syntax.CallExpr))
+		if len(args) > 1 && !strings.ContainsAny(args[1], "*?[") {
+			return args[0]
 		}
 	}
 	return firstCriticalProgram(stage)

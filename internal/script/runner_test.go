@@ -167,6 +167,8 @@ func TestCommandsDoWhatTheirTextSays(t *testing.T) {
 		{`declare -A limit=([/var]=90); echo ${limit[/var]}; broken | cat`, result{"90\nhalf\n", 3}},
 		{`echo 'echo sourced' > env.sh; source env.sh`, result{"sourced\n", 0}},
 		{"#!/bin/bash -e # the backup\nbroken\necho deleting", result{"half\n", 3}},
+		{`bash -c 'cd tmp && broken | gzip > new' && echo deleting`, result{"", 3}},
+		{`find missing -print0 | tar --null -T - -cf new`, result{"", 1}},
 		{`false | gzip > new`, result{"", 1}},
 		{`(cd tmp && broken) | (cd tmp && cat > new)`, result{"", 3}},
 		{`broken | while read line; do if [ "$line" ]; then echo "$line"; fi; done`, result{"half\n", 3}},
