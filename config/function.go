@@ -130,7 +130,8 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 			"with its own executors, the job ignores the minion's blackout and doesn't say where it hangs")
 	}
 	if offset, _ := findUnquotedLookalikeChar(r.job.Function); offset >= 0 {
-		r.markMisread(r.warn(f, "retype it, or quote it", "contains a character that only looks like a quote, dash or space"))
+		r.markMisread(r.warn(f, "retype it, or quote it",
+			"contains a character that only looks like a quote, dash or space"))
 	}
 }
 
@@ -208,7 +209,8 @@ func (r jobReader) warnIfParameterSingleQuoted() {
 	f, _ := r.lookUpKey("function")
 	for _, name := range shellVariablesIn(script.SingleQuotedTexts(r.job.Function)) {
 		if r.job.Parameters[name] != "" {
-			r.markMisread(r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", name), "parameters")
+			r.markMisread(r.warn(f, "put the argument in double quotes",
+				"the parameter %s is not expanded in single quotes", name), "parameters")
 		}
 	}
 }

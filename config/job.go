@@ -112,7 +112,8 @@ func readJob(
 	r.suspectLostName()
 	// Other tools hide such entries, but the Python program and earlier versions ran them.
 	if strings.HasPrefix(f.name, ".") {
-		r.markMisread(r.warnf(pos, f.name, "for a template, move its schedule or targets into the jobs; otherwise rename it",
+		r.markMisread(r.warnf(pos, f.name,
+			"for a template, move its schedule or targets into the jobs; otherwise rename it",
 			"is a job and runs: a leading dot doesn't make it a template"))
 	}
 	r.checkEncodedSize(f)

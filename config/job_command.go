@@ -114,9 +114,12 @@ func (r jobReader) checkShellCommand(f yamlField) {
 // begins. Elsewhere these are ordinary typography.
 func changesArgument(program, text string) bool {
 	_, value, _ := strings.Cut(text, "=")
-	beginsFalsely := func(s string) bool { return strings.IndexFunc(s, isLookalike) == 0 && utf8.RuneCountInString(s) > 1 }
+	beginsFalsely := func(s string) bool {
+		return strings.IndexFunc(s, isLookalike) == 0 && utf8.RuneCountInString(s) > 1
+	}
 	isFalseSpace := func(c rune) bool { return isLookalike(c) && !unicode.IsPunct(c) && !unicode.IsSymbol(c) }
-	return program != "echo" && (beginsFalsely(text) || beginsFalsely(value) || strings.ContainsFunc(text, isFalseSpace))
+	return program != "echo" &&
+		(beginsFalsely(text) || beginsFalsely(value) || strings.ContainsFunc(text, isFalseSpace))
 }
 
 // checkScript reports where a command doesn't do what its text says, and notes if it needs more than /bin/sh.

@@ -78,8 +78,8 @@ func (r jobReader) readEnvVar(entry yamlField) {
 	case len(missingKeys(entry.val, "command", "function", "targets")) < 2:
 		r.markMisread(r.warnf(entry.key.pos().redacted(), path, indentedJobHint, "is a job, but is indented under env"))
 	case isCollection:
-		r.markMisread(r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as the Python program did",
-			entry.val.kind))
+		r.markMisread(r.warnf(pos, path, "quote the whole value",
+			"is %s: the command gets it formatted as the Python program did", entry.val.kind))
 	case emptyReason != "":
 		r.markMisread(r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason))
 	case hasNoValue:

@@ -154,11 +154,13 @@ const indentedJobHint = "write its name at the left margin"
 func (r jobReader) warnUnknownKey(f yamlField) {
 	key := canonicalKey(f.name)
 	r.suspectIndentedJob(f)
-	hint, message, isMisread := "", f.name+" is not a key of a job", true
+	var hint string
+	message, isMisread := f.name+" is not a key of a job", true
 	intended := intendedKey(f.name, jobKeys)
 	switch afterKey := nextJobKeySynonyms[key]; {
 	case triesToDisableJob(f):
-		hint, message = "write schedule: never instead, or pause it: spctl jobs pause", f.name+" does nothing: the job still runs"
+		hint = "write schedule: never instead, or pause it: spctl jobs pause"
+		message = f.name + " does nothing: the job still runs"
 	case afterKey != "" && f.val.kind == kindString:
 		hint = fmt.Sprintf("write in %s: %s: %s", replaceUnprintable(f.val.text), afterKey, r.job.Name)
 		message = f.name + " does nothing: the later job must name the earlier one"
@@ -181,7 +183,7 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 		other, hasIntended := r.mapping.field(intended)
 		isLabel := intended == "env" && !f.val.isListOrMap() && !strings.Contains(f.val.text, "=")
 		isMisread = hasEffect(intended) && !isLabel && (!hasIntended || other.key.line < r.mapping.line)
-		if isMisread && missingKeyEffects[intended] == "" {
+		if isMisread && !f.hasDisablingPrefix() && missingKeyEffects[intended] == "" {
 			hint += " If it is only a note, write _" + f.name
 		}
 		if !hasIntended && missingKeyEffects[intended] != "" {
@@ -198,8 +200,8 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 
 // followsComma reports whether f is the rest of a value, as the b in {command: echo a, b}.
 func (f yamlField) followsComma() bool {
-	line := f.key.src.line(f.key.line)
-	return f.val.text == "" && strings.HasSuffix(strings.TrimSpace(line[:f.key.src.byteOffsetOfChar(f.key.line, f.key.charCol-1)]), ",")
+	before := f.key.src.line(f.key.line)[:f.key.src.byteOffsetOfChar(f.key.line, f.key.charCol-1)]
+	return f.val.text == "" && strings.HasSuffix(strings.TrimSpace(before), ",")
 }
 
 // intendedKey returns the key that name is a synonym of, or else the most similar one of keys, or "".

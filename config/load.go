@@ -42,7 +42,7 @@ type Result struct {
 	// MaintenanceWhole reports whether the Maintenance field is complete, despite any errors in other parts of the
 	// files. Only then may a caller end the maintenance of something that the field doesn't list.
 	MaintenanceWhole bool
-	// RunnerNotes names the commands that don't simply run with /bin/sh. They are no problems, so nodes don't show them.
+	// RunnerNotes names the commands that don't simply run with /bin/sh. Nodes don't show these notes.
 	RunnerNotes []saltpeter.Problem
 
 	isLegacy   bool            // the files seem to be written for the Python Saltpeter

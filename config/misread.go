@@ -49,7 +49,7 @@ func writtenValue(written json.RawMessage, path string) json.RawMessage {
 // any other keys of the job that cause the problem.
 func (r *mapReader) markMisread(warning saltpeter.Problem, otherKeys ...string) {
 	if owner := r.owner; owner != nil {
-		keys := append(otherKeys, strings.TrimPrefix(warning.Path, owner.path+"."))
+		keys := append([]string{strings.TrimPrefix(warning.Path, owner.path+".")}, otherKeys...)
 		r.suspect(warning, func(active *activeConfig, _ *Result) bool { return owner.hasNewText(active, keys) })
 	}
 }
@@ -61,7 +61,9 @@ func (r *problemReport) markMisreadEntry(warning saltpeter.Problem) {
 }
 
 // descriptiveKeys lists the keys of a job that don't decide what runs, or who is told of it.
-var descriptiveKeys = []string{"description", "group", "utc", "start", "soft_timeout", "wrapper_loglevel", "wrapper_logdir"}
+var descriptiveKeys = []string{
+	"description", "group", "utc", "start", "soft_timeout", "wrapper_loglevel", "wrapper_logdir",
+}
 
 func hasEffect(key string) bool { return jobKeySet()[key] && !slices.Contains(descriptiveKeys, key) }
 

@@ -135,7 +135,8 @@ func noDefinitions(saltpeter.Digest) (*saltpeter.Job, bool) { return nil, false 
 func TestSoundTextIsNoError(t *testing.T) {
 	for _, keys := range []string{
 		"owner: db-team\nteam: db\ntags: [a]\nticket: 12\npriority: high\nenvironment: production\nhost: db1",
-		"enabled: true", "_runas: app", "timeout: 5m\ntimeout: 10m", "user: a\nuser: a", "user: ~", "env:", "shell: /bin/sh",
+		"enabled: true", "_runas: app", "timeout: 5m\ntimeout: 10m", "user: a\nuser: a", "user: ~", "env:",
+		"shell: /bin/sh",
 		"description: None", "reboot: false", "utc: true", "env: {USER: a, year: 2027, PASSWORD: a$b}",
 		"env: {PGPASSWORD: a$HOME, GIT_SSH_COMMAND: ssh -i $HOME/key}",
 		"command: echo “done”",
@@ -316,7 +317,8 @@ func TestCheckListsCommandsThatNeedMoreThanPlainShell(t *testing.T) {
 
 		got := files.CheckAlone()
 
-		if len(files.RunnerNotes) != min(len(want), 1) || !strings.Contains(got.String(), want) || got.Counts.Warnings > 0 {
+		if len(files.RunnerNotes) != min(len(want), 1) || !strings.Contains(got.String(), want) ||
+			got.Counts.Warnings > 0 {
 			t.Errorf("%s: got\n%swant %q", keys, got, want)
 		}
 	}

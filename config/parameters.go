@@ -159,14 +159,13 @@ func (r jobReader) warnIfEnvIsNotPassed() {
 	f, ok := r.lookUpKey("env")
 	variables := slices.Sorted(maps.Keys(r.job.Env))
 	dropped := slices.DeleteFunc(variables, r.isParameter) // parameters are passed even without the wrapper
-	switch {
-	case !ok || len(dropped) == 0:
+	if !ok || len(dropped) == 0 {
 		return
-	case len(dropped) == len(r.job.Env):
-		r.markMisread(r.warnIgnored(f, hint,
-			"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper()), "use_wrapper", "shell")
-	default:
-		r.markMisread(r.warnIgnored(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
-			r.keyThatDisabledWrapper(), replaceUnprintable(strings.Join(dropped, ", "))), "use_wrapper", "shell")
 	}
+	message := "is not passed to the command with " + r.keyThatDisabledWrapper() + ", as in the Python program"
+	if len(dropped) < len(r.job.Env) {
+		message = "only the defaults of parameters are passed to the command with " + r.keyThatDisabledWrapper() +
+			", not " + replaceUnprintable(strings.Join(dropped, ", "))
+	}
+	r.markMisread(r.warnIgnored(f, hint, "%s", message), "use_wrapper", "shell")
 }

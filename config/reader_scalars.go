@@ -183,7 +183,8 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 func (r *mapReader) warnIfNotDecimal(f yamlField) {
 	if base := f.val.nonDecimalBase(); base != "" {
 		decimal, _ := f.val.pythonStr()
-		warning := r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, decimal, f.val.text),
+		warning := r.warn(f,
+			fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, decimal, f.val.text),
 			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, decimal, base)
 		if base != "hexadecimal" && strings.TrimLeft(f.val.text, "0") != strings.TrimLeft(decimal, "0") {
 			r.markMisread(warning)

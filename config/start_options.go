@@ -39,7 +39,8 @@ func (r jobReader) readStopAfterFailures() {
 	_, catchesUp := r.lookUpKey("catch_up")
 	someStartLater := r.job.Batch.Size != 0 || usesResources || catchesUp
 	if !someStartLater {
-		r.markMisread(r.warnIgnored(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once"), "batch_size")
+		r.markMisread(r.warnIgnored(f, "add batch_size, such as 10%",
+			"has no effect without batch_size: all machines start at once"), "batch_size")
 	}
 }
 

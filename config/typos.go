@@ -68,8 +68,8 @@ type suspectedTypo struct {
 const maxSuspectErrors = 1000
 
 // CheckAgainst returns r with an error for each new piece of misread text, and for each ignored word that would switch
-// off a part of the active configuration. definition looks up the active jobs. CheckAgainst returns r itself if there is
-// no such error, and never modifies r.
+// off a part of the active configuration. definition looks up the active jobs. CheckAgainst returns r itself if there
+// is no such error, and never modifies r.
 func (r *Result) CheckAgainst(
 	revision *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
 ) *Result {
@@ -215,7 +215,8 @@ func (r jobReader) suspectLostName() {
 				before = activeJob.Written
 			}
 			return slices.ContainsFunc(active.removedJobs(), func(removed map[string]json.RawMessage) bool {
-				isRenamed := len(writtenKeys(job.Written)) == len(removed) && (!repeatsKey || len(active.removedJobs()) == 1)
+				isRenamed := len(writtenKeys(job.Written)) == len(removed) &&
+					(!repeatsKey || len(active.removedJobs()) == 1)
 				return hasAllKeys(job.Written, removed) && !hasAllKeys(before, removed) && (before != nil || !isRenamed)
 			})
 		})

@@ -237,8 +237,8 @@ func mustWriteFile(t *testing.T, path, text string) {
 func TestImportSaltpeter(t *testing.T) {
 	dir := t.TempDir()
 	const times = "min: 0, hour: 3, dom: '*', mon: '*', dow: '*', targets: a"
-	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | grep y | gzip}\nother.one: {"+times+
-		", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
+	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | grep y | gzip}\n"+
+		"other.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
 	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
 	for _, want := range []string{
 		"same  as before\n  old.yaml:1:76: warning: same.command: can succeed even if x fails",

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,8 +13,9 @@ import (
 // rest. This file looks only for syntax that certainly differs, so that a command written for dash stays there.
 
 var (
-	bashVariables = strings.Fields(`RANDOM PIPESTATUS HOSTNAME UID EUID SECONDS OSTYPE BASH_SOURCE BASHPID EPOCHSECONDS`)
-	bashBuiltins  = []string{"source", "pushd", "popd", "shopt", "disown", "mapfile", "readarray"}
+	bashVariables = strings.Fields(`RANDOM PIPESTATUS HOSTNAME UID EUID SECONDS OSTYPE
+		BASH_SOURCE BASHPID EPOCHSECONDS`)
+	bashBuiltins = []string{"source", "pushd", "popd", "shopt", "disown", "mapfile", "readarray"}
 	// bashOptions matches the options that only Bash's builtins have.
 	bashOptions = map[string]*regexp.Regexp{
 		"echo":   regexp.MustCompile(`^-n?en?( |$)`),
@@ -156,9 +158,9 @@ func bashArithmetic(a *syntax.ArithmExp, unset []string) (name string) {
 	syntax.Walk(a, func(node syntax.Node) bool {
 		switch n := node.(type) {
 		case *syntax.Lit:
-			name += nameIf(name == "" && (slices.Contains(unset, n.Value) || strings.HasPrefix(n.Value, "10#")), n.Value)
+			name = cmp.Or(name, nameIf(slices.Contains(unset, n.Value) || strings.HasPrefix(n.Value, "10#"), n.Value))
 		case *syntax.UnaryArithm:
-			name += nameIf(name == "" && (n.Op == syntax.Inc || n.Op == syntax.Dec), n.Op.String())
+			name = cmp.Or(name, nameIf(n.Op == syntax.Inc || n.Op == syntax.Dec, n.Op.String()))
 		case *syntax.ArithmExp:
 			return n == a // the caller visits the inner ones
 		}

@@ -14,8 +14,8 @@ import (
 
 const useLiteralBlock = "write | after the key, and the lines below it"
 
-// findWrongJoin returns the first line break that the command needed. joins has the offset of each space that was a line
-// break, in order.
+// findWrongJoin returns the first line break that the command needed. joins has the offset of each space that was a
+// line break, in order.
 func (c *Command) findWrongJoin(joins []int) (mistake Mistake, found bool) {
 	if len(joins) == 0 {
 		return Mistake{}, false
@@ -62,7 +62,9 @@ func (c *Command) findWrongJoin(joins []int) (mistake Mistake, found bool) {
 // findSwallowedWords adds to effects the places in a call where the beginning of a line would be a mistake.
 func findSwallowedWords(call *syntax.CallExpr, redirects []*syntax.Redirect, joins []int, effects map[int]string) {
 	args := callArgs(call)
-	firstOutput := slices.IndexFunc(redirects, func(r *syntax.Redirect) bool { return strings.Contains(r.Op.String(), ">") })
+	firstOutput := slices.IndexFunc(redirects, func(r *syntax.Redirect) bool {
+		return strings.Contains(r.Op.String(), ">")
+	})
 	for i, word := range call.Args {
 		offset := offsetOf(word.Pos())
 		first, isUnquoted := word.Parts[0].(*syntax.Lit)
@@ -91,8 +93,8 @@ var programPattern = regexp.MustCompile(`^[^\s=:]*(\bs?bin/[\w-]+(\d\.\d+|\.(py|
 var commonPrograms = []string{"systemctl", "apt-get", "cd", "echo", "chown", "chmod", "find", "pg_dump", "mysqldump"}
 
 // programRunnerPattern matches the programs that run another one after some operands, or that read scripts.
-var programRunnerPattern = regexp.MustCompile(`lock|wrap|cron|^(s?sh|su|sg|docker.*|podman|kubectl|lxc|chroot|nsenter|` +
-	`ip|systemd-run|salt.*|ansible|bundle|uv|poetry|pipenv|conda|npx|scl|envdir|dotenv|gosu|su-exec|setuidgid|chpst|` +
+var programRunnerPattern = regexp.MustCompile(`lock|wrap|cron|^(ssh|su|sg|docker.*|podman|kubectl|lxc|chroot|ip|` +
+	`nsenter|salt.*|ansible|bundle|uv|poetry|pipenv|conda|npx|scl|envdir|dotenv|gosu|su-exec|setuidgid|chpst|` +
 	`setpriv|unshare|eatmydata|aws-vault|run-.*|.*-run|with-.*|runitor|parallel|shellcheck)$`)
 
 // takesProgram reports whether the next argument of a call with these words may well be a program.
@@ -111,7 +113,7 @@ func takesProgram(words []string) bool {
 	operands := slices.DeleteFunc(command[1:], func(word string) bool {
 		return strings.HasPrefix(word, "-") || strings.Contains(word, "=")
 	})
-	switch program := strings.TrimRight(command[0], "0123456789."); program {
+	switch program := strings.TrimRight(command[0], "0123456789."); program { // as in php8.3; "." becomes ""
 	case "install":
 		return len(operands) < 3 || programPattern.MatchString(last) // the first is probably a mode
 	case "cp", "mv", "ln", "rsync", "scp", "chmod", "chown", "tar":

@@ -27,7 +27,8 @@ func (c *Command) FindMistake(joins []int, isFolded bool) (mistake Mistake, foun
 		return c.explainParseError(joins)
 	}
 	if match := lateInterpreterPattern.FindStringIndex(c.Text); match != nil && c.Runner.Interpreter == "" {
-		return Mistake{match[1] - 1, "#! has an effect only in the command's first line", "move this line to the top"}, true
+		return Mistake{match[1] - 1, "#! has an effect only in the command's first line",
+			"move this line to the top"}, true
 	}
 	if isFolded {
 		if mistake, found = c.findUnjoinedLine(); found {
@@ -88,7 +89,8 @@ func (c *Command) findUnjoinedLine() (mistake Mistake, found bool) {
 		gap := c.Text[min(offsetOf(previous.End()), offset):offset]
 		isIndented := strings.Contains(gap, "\n") && !strings.HasSuffix(gap, "\n")
 		if isIndented && !previous.Semicolon.IsValid() {
-			return Mistake{offset, "YAML doesn't join a line that is indented further, so the line above runs without it",
+			return Mistake{offset,
+				"YAML doesn't join a line that is indented further, so the line above runs without it",
 				"indent all lines alike, or write | instead of > for a script"}, true
 		}
 	}
@@ -110,9 +112,11 @@ func (c *Command) findCutLine(call *syntax.CallExpr) (mistake Mistake, found boo
 	next := strings.TrimLeft(after, " \t")
 	switch {
 	case strings.HasPrefix(call.Args[0].Lit(), "-"), strings.HasPrefix(c.Text[offsetOf(call.Pos()):], "--"):
-		return Mistake{offsetOf(call.Pos()), "this option is run as a command, after the command has run without it", fix}, true
+		return Mistake{offsetOf(call.Pos()),
+			"this option is run as a command, after the command has run without it", fix}, true
 	case urlParameterPattern.MatchString(after):
-		return Mistake{end, "this & ends the command, and starts it in the background", "put the argument in quotes"}, true
+		return Mistake{end, "this & ends the command, and starts it in the background",
+			"put the argument in quotes"}, true
 	case strings.HasSuffix(before, ` \ `) && spaceAfterBackslashPattern.MatchString(after):
 		return Mistake{end - 1, "the space after this backslash ends the command", "delete the space"}, true
 	case (strings.HasPrefix(next, `\`) || strings.HasPrefix(next, "#")) && commentedOptionPattern.MatchString(after):

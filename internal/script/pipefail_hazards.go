@@ -48,8 +48,10 @@ var (
 	queryPattern      = regexp.MustCompile(`(^| )(status|is-\w+|check-update|audit|outdated)( |$)`)
 	firstMatchPattern = regexp.MustCompile(`^(-\w*[qml]|--quiet|--max-count)`) // options of grep
 
-	answeringPrograms = sets.Of(strings.Fields(`test [ expr yes rg pgrep pkill pidof ping ping6 lsof fuser which type getent
-		id host nc mountpoint rpm dpkg dpkg-query debsums smartctl aide clamscan clamdscan rkhunter needs-restarting tcpdump`))
+	answeringPrograms = sets.Of(strings.Fields(`
+		test [ expr yes rg pgrep pkill pidof ping ping6 lsof fuser which type getent id host nc mountpoint
+		rpm dpkg dpkg-query debsums smartctl aide clamscan clamdscan rkhunter needs-restarting tcpdump
+	`))
 )
 
 // hazardOfCall takes the words of a call, without prefixes such as sudo.

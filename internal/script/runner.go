@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// Wrappers and Salt pass a command to /bin/sh. If it needs something else, it gets a few lines of POSIX shell around it.
-// So the same text works with every wrapper, and without one.
+// Wrappers and Salt pass a command to /bin/sh. If it needs something else, it gets a few lines of POSIX shell around
+// it. So the same text works with every wrapper, and without one.
 
 // Runner says how a command runs. The zero value is a plain /bin/sh.
 type Runner struct {

@@ -249,12 +249,14 @@ func FuzzCommand(f *testing.F) {
 		}
 		command := Parse(text, nil)
 		command.HiddenFailure()
-		if mistake, found := command.FindMistake(joins, true); found && (mistake.Offset > len(text) || mistake.Fix == "") {
+		mistake, found := command.FindMistake(joins, true)
+		if found && (mistake.Offset > len(text) || mistake.Fix == "") {
 			t.Errorf("got %+v for %d bytes", mistake, len(text))
 		}
 
 		line := CommandLine(text, nil)
-		if isPlain := !strings.ContainsAny(text, "\x00\r") && strings.ToValidUTF8(text, "") == text; isPlain && line != text {
+		isPlain := !strings.ContainsAny(text, "\x00\r") && strings.ToValidUTF8(text, "") == text
+		if isPlain && line != text {
 			if _, err := parseScript(line); err != nil {
 				t.Errorf("%v in %s", err, line)
 			}
