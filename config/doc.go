@@ -13,7 +13,7 @@
 //
 // Loading does not stop at the first problem. It collects every problem as a [saltpeter.Problem] with the file, line,
 // column and a suggested fix. Messages and quoted source lines never contain values that may be secret, such as
-// environment variables and passwords.
+// environment variables and passwords. Some problems are errors only if they are new; see [Result.CheckAgainst].
 //
 // The package guarantees that:
 //
