@@ -34,6 +34,7 @@ type checksumStore struct {
 	mu         sync.Mutex // guards the fields below
 	failErr    error
 	writeTimes samples
+	writtenAt  time.Time // when the last write ended
 }
 
 func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
@@ -180,6 +181,14 @@ func (s *checksumStore) recordWrite(start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writeTimes = s.writeTimes.with(time.Since(start), writeSamples)
+	s.writtenAt = time.Now()
+}
+
+// isIdle reports whether the store has written nothing for twice as long as a write usually takes.
+func (s *checksumStore) isIdle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.writeTurn) == 0 && time.Since(s.writtenAt) >= 2*s.writeTimes.median()
 }
 
 func (s *checksumStore) medianWriteTime() time.Duration {

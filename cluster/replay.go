@@ -101,11 +101,12 @@ type commitIndexSaver struct {
 }
 
 // saveIfIdle saves the applied index if it has not changed since the previous call. Call it every Timings.Tick.
+// On a slow disk, a busy node applies nothing for long too, so the last write must also be a few write times ago.
 func (s *commitIndexSaver) saveIfIdle(n *Node) {
 	applied := n.fsmAdapter.appliedIndex()
 	idle := applied == s.lastSeen
 	s.lastSeen = applied
-	if idle {
+	if idle && n.store.isIdle() {
 		s.save(n, applied)
 	}
 }
