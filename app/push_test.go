@@ -159,7 +159,7 @@ saltpeter_notify: {chat: {webhook: 'http://127.0.0.1:1/secretX'}}
 j:
   schedule: '0 X 1 1 *'
   targets: m1
-  command: run secretX &> log
+  command: run secretX | grep a | gzip
   env: {A: secretX}
   secrets: {B: {pillar: secretX}}
   description: see http://wiki/secretX
@@ -179,7 +179,7 @@ j:
 			if err != nil || !got.Valid {
 				tc.t.Fatalf("push = %+v, %v", got, err)
 			}
-			isQuoted := func(p saltpeter.Problem) bool { return strings.Contains(p.Source, "&>") }
+			isQuoted := func(p saltpeter.Problem) bool { return strings.Contains(p.Source, "gzip") }
 			if slices.ContainsFunc(got.Problems, isQuoted) != p.ShowCommands {
 				tc.t.Errorf("problems = %+v, want the command only with ShowCommands", got.Problems)
 			}

@@ -102,7 +102,7 @@ func TestTLSSettingsApplyAtOnce(t *testing.T) {
 	a, stop = startConfiguredNode(t, Options{Node: node})
 	waitForSerial(2)
 
-	mustPush(t, a, pushOfSettings(a, ""))
+	mustPush(t, a, pushOfSettings(a, "# no settings"))
 	waitForSerial(0)
 }
 
