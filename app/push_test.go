@@ -199,7 +199,7 @@ j:
 			}
 		}
 		values := push(api.ConfigPush{Files: files("2"), DryRun: true, ShowCommands: true})["j"].Values
-		if len(values) != 4 || values[1].Old != `"run secret1 &> log"` {
+		if len(values) != 4 || values[1].Old != `"run secret1 | grep a | gzip"` {
 			t.Errorf("values with commands = %v, want command and reboot too", values)
 		}
 	})
