@@ -111,6 +111,7 @@ func (c *Command) findCutLine(call *syntax.CallExpr) (mistake Mistake, found boo
 	before, after := c.Text[:end], c.Text[end:]
 	next := strings.TrimLeft(after, " \t")
 	switch {
+	case strings.HasSuffix(c.Text[:offsetOf(call.Pos())], "time "): // the parser ends that word before its options
 	case strings.HasPrefix(call.Args[0].Lit(), "-"), strings.HasPrefix(c.Text[offsetOf(call.Pos()):], "--"):
 		return Mistake{offsetOf(call.Pos()),
 			"this option is run as a command, after the command has run without it", fix}, true

@@ -149,7 +149,11 @@ func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 		f.functions[cmd.Name.Value] = f.hazardOf(cmd.Body)
 		f.visitInner(cmd.Body, hasLaterCommands)
 	case *syntax.TimeClause:
+		i := len(f.curable)
 		f.visitStmt(cmd.Stmt, hasLaterCommands)
+		if i < len(f.curable) && f.curable[i].start == offsetOf(cmd.Stmt.Pos()) {
+			f.curable[i].start = offsetOf(cmd.Pos()) // to dash, time is just the pipeline's first word
+		}
 	case *syntax.IfClause:
 		for branch := cmd; branch != nil; branch = branch.Else {
 			f.visitStmts(branch.Cond, noLaterCommands) // the shell tests a condition's exit code directly
@@ -271,7 +275,9 @@ func (f *pipeFinder) visitPipeline(stages []*syntax.Stmt, hasLaterCommands bool)
 	} else if program != "" {
 		f.incurable = cmp.Or(f.incurable, newIncurableFailure(program, hasLaterCommands))
 	}
-	f.visitInner(last, hasLaterCommands)
+	for _, stage := range stages {
+		f.visitInner(stage, hasLaterCommands)
+	}
 }
 
 // extentOf returns the offsets of a statement's command and redirections, without a ! or a here-document's lines.

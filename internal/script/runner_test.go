@@ -169,6 +169,7 @@ func TestCommandsDoWhatTheirTextSays(t *testing.T) {
 		{"#!/bin/bash -e # the backup\nbroken\necho deleting", result{"half\n", 3}},
 		{`bash -c 'cd tmp && broken | gzip > new' && echo deleting`, result{"", 3}},
 		{`find missing -print0 | tar --null -T - -cf new`, result{"", 1}},
+		{`{ test -f old; broken | gzip > new && echo deleting; } 2>&1 | tee log`, result{"", 0}},
 		{`false | gzip > new`, result{"", 1}},
 		{`(cd tmp && broken) | (cd tmp && cat > new)`, result{"", 3}},
 		{`broken | while read line; do if [ "$line" ]; then echo "$line"; fi; done`, result{"half\n", 3}},
@@ -229,6 +230,17 @@ func TestOrdinaryCommandIsPassedOnUnchanged(t *testing.T) {
 		if got := CommandLine(command, nil); got != command {
 			t.Errorf("got %q, want %q", got, command)
 		}
+	}
+}
+
+func TestTimedPipeStaysValidWhereTimeIsProgram(t *testing.T) {
+	command := Parse("time -v dump | gzip", nil)
+
+	_, err := parsePOSIX(command.textWithPipefail())
+	mistake, found := command.FindMistake(nil, false)
+
+	if err != nil || found || !command.Runner.Pipefail {
+		t.Errorf("got the error %v, the mistake %+v and %v, want only pipefail", err, mistake, command.Runner)
 	}
 }
 
