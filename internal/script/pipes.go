@@ -146,7 +146,9 @@ func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 	case *syntax.Block:
 		f.visitStmts(cmd.Stmts, hasLaterCommands)
 	case *syntax.FuncDecl:
-		f.functions[cmd.Name.Value] = f.hazardOf(cmd.Body)
+		if cmd.Name != nil {
+			f.functions[cmd.Name.Value] = f.hazardOf(cmd.Body)
+		}
 		f.visitInner(cmd.Body, hasLaterCommands)
 	case *syntax.TimeClause:
 		i := len(f.curable)

@@ -45,7 +45,14 @@ type plan struct {
 // plans saves parsing a command again for each of its machines.
 var plans = cache.New[planKey, plan](1000)
 
-func planOf(command string, env map[string]string) plan {
+func planOf(command string, env map[string]string) (p plan) {
+	// Each leader in turn reads the command of a run, so a text that the parser mishandles must not crash it.
+	defer func() {
+		if recover() != nil {
+			p = plan{line: command}
+		}
+	}()
+
 	key := planKey{command: command}
 	for _, name := range bashVariables {
 		if _, isSet := env[name]; isSet {

@@ -266,7 +266,7 @@ func FuzzCommand(f *testing.F) {
 			t.Errorf("got %+v for %d bytes", mistake, len(text))
 		}
 
-		line := CommandLine(text, nil)
+		line := command.line()
 		isPlain := !strings.ContainsAny(text, "\x00\r") && strings.ToValidUTF8(text, "") == text
 		if isPlain && line != text {
 			if _, err := parseScript(line); err != nil {
