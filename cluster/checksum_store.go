@@ -92,7 +92,7 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	return s.markFailed(op, err)
 }
 
-// runWrite is like runStoreOp, but waits for other writes first. bbolt would queue them too, but would then go on with
+// runWrite is like runStoreOp, but waits for other writes first. bbolt would queue them too, but would then start
 // the next one after a failed sync.
 func (s *checksumStore) runWrite(op string, call func() error) error {
 	s.writeTurn <- struct{}{}

@@ -9,7 +9,7 @@ import (
 )
 
 // Users who know other schedulers often write keys that Saltpeter doesn't have, such as "cmd" for "command". Such keys
-// have no effect. The tables in this file tell them from mere notes, and say what to write instead.
+// have no effect. The tables in this file separate them from notes, and say what to write instead.
 
 // keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents.
 var keySynonyms = map[string]string{
@@ -132,7 +132,7 @@ var nextJobKeySynonyms = map[string]string{
 	"triggers":   "after",
 }
 
-// commandKeys lists the keys with which other schedulers give a command arguments or conditions.
+// commandKeys lists the keys with which other schedulers add arguments or conditions.
 var commandKeys = []string{"args", "arguments", "options", "job_args", "dry_run", "onlyif", "unless"}
 
 // disablingValueByKey recognizes attempts to disable a job, such as "enabled: false" or "paused: true". It maps each

@@ -60,7 +60,7 @@ func (r *problemReport) markMisreadEntry(warning saltpeter.Problem) {
 	r.suspect(warning, func(active *activeConfig, _ *Result) bool { return active.Number > 0 })
 }
 
-// descriptiveKeys lists the keys of a job that don't decide what runs, or who is told of it.
+// descriptiveKeys lists the keys of a job that don't decide what runs, or who is notified.
 var descriptiveKeys = []string{
 	"description", "group", "utc", "start", "soft_timeout", "wrapper_loglevel", "wrapper_logdir",
 }

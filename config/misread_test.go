@@ -182,7 +182,7 @@ func TestSoundTextIsNoError(t *testing.T) {
 	}
 }
 
-func TestEditBesideMisreadText(t *testing.T) {
+func TestEditOfJobWithMisreadText(t *testing.T) {
 	for _, test := range []struct {
 		name, before, after string
 		wantOK              bool

@@ -32,7 +32,7 @@ func (r jobReader) readShell() {
 	}
 
 	// The Python Saltpeter ignored this key, so files written for it may have any value.
-	hint := "allowed: " + strings.Join(shells, ", ") + "; for another shell, begin the command with a #! line"
+	hint := "allowed: " + strings.Join(shells, ", ") + "; for another shell, replace this key with a #! line"
 	if suggestion := suggest.DidYouMean(f.val.text, shells); suggestion != "" {
 		hint = suggestion + " " + hint
 	}

@@ -113,7 +113,7 @@ func (r *Result) CheckAgainst(
 	return &checked
 }
 
-// maxRemovedJobs limits the search for lost names. A slip doesn't remove more jobs than that.
+// maxRemovedJobs limits the search for lost names. A typo doesn't remove more jobs than that.
 const maxRemovedJobs = 20
 
 func (r *Result) findRemovedJobs(active *activeConfig) (removed []map[string]json.RawMessage) {

@@ -154,7 +154,7 @@ func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 // history.
 //
 // Normally a command is due only every ten minutes (maxRetentionClockStepMillis), to avoid needless log entries. It is
-// due at once if the history exceeds a cluster-wide size limit, or if a lost machine must give up its resource slots.
+// due at once if the history exceeds a cluster-wide size limit, or if a lost machine must free its resource slots.
 func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	hasWorkLeft := s.LastRetain.Retained.More

@@ -200,7 +200,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 
 	// With number_of_targets, the job has one problem, whichever machines failed last.
 	var shared *problem
-	if a.s.standsForAnyMachine(last) {
+	if a.s.replacesAllResults(last) {
 		shared = j.takeFailuresUpTo(st.number())
 	}
 
@@ -342,7 +342,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		t := r.targetAt(i)
 		targets[t.machineName()] = t
 	}
-	picksMachines := a.s.standsForAnyMachine(r)
+	picksMachines := a.s.replacesAllResults(r)
 	hasAllTargets := len(r.requestedMachines()) == 0 && !picksMachines
 	startedJob := st.Whole && r.Counts.Counted() > 0
 	endInMaintenance := a.s.endOfFailuresInMaintenance(j, r, targets)

@@ -31,8 +31,8 @@ func (s *state) isRequestedAsFullRun(r *run) bool {
 	return s.isFullRunOfJob(r) || (!r.Partial && meetsNumberOfTargets(s.definitionOfRun(r), len(r.Machines)))
 }
 
-// standsForAnyMachine reports whether r's results replace the job's earlier ones, whichever machines had those.
-func (s *state) standsForAnyMachine(r *run) bool {
+// replacesAllResults reports whether r's results replace the job's earlier ones, whichever machines had those.
+func (s *state) replacesAllResults(r *run) bool {
 	return s.definitionOfRun(r).NumberOfTargets > 0 && !r.Partial
 }
 

@@ -71,7 +71,7 @@ func TestRenamedJobIsResumedUnderItsNewName(t *testing.T) {
 	h.assertStoppedJobs()
 }
 
-func TestScheduleTellsRenamedTwinsApart(t *testing.T) {
+func TestRenamedTwinsAreMatchedBySchedule(t *testing.T) {
 	hourly := func(name string) *saltpeter.Job {
 		j := testJob(name)
 		j.Schedule.Min = "0"

@@ -33,7 +33,7 @@ type persistedConfigBaseline struct {
 	// Unlike the baseline, those files need not have matched this node's. [Files.BaseDigest] returns it.
 	Over string `json:"over"`
 	// LastActive is the digest of this node's files when they were last active. Those files are no edit, and so must
-	// load even after a restore has brought back older jobs.
+	// load even after a restore has activated older jobs.
 	LastActive string `json:"last_active,omitempty"`
 	// Pushed is set if the last active configuration that this node saw was pushed by a user. The node then takes its
 	// listen addresses from the pushed settings instead of its own files.

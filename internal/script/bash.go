@@ -9,7 +9,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// /bin/sh is dash on Debian and Ubuntu. dash rejects some of Bash's syntax, and silently gives another meaning to the
+// /bin/sh is dash on Debian and Ubuntu. dash rejects some of Bash's syntax, and silently changes the meaning of the
 // rest. This file looks only for syntax that certainly differs, so that a command written for dash stays there.
 
 var (

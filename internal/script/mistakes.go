@@ -97,7 +97,7 @@ func (c *Command) findUnjoinedLine() (mistake Mistake, found bool) {
 	return Mistake{}, false
 }
 
-// These patterns match the text after a command's last word, if its author meant it to go on.
+// These patterns match the text after a command's last word, if its author meant it to continue.
 var (
 	spaceAfterBackslashPattern = regexp.MustCompile(`^[ \t]*\n[ \t]*\S`)
 	urlParameterPattern        = regexp.MustCompile(`^&\w+=`)

@@ -150,7 +150,7 @@ func TestSoundCommandsDoWhatPlainShellDoes(t *testing.T) {
 	})
 }
 
-func TestCommandsDoWhatTheirTextSays(t *testing.T) {
+func TestCommandsGetTheRunnerThatTheyNeed(t *testing.T) {
 	tests := []struct {
 		command string
 		want    result

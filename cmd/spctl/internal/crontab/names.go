@@ -155,7 +155,7 @@ func jobNameWordsFromCall(args []string) []string {
 		isOption := strings.HasPrefix(arg, "-")
 		mayBeValue = isOption && !optionWithoutValue.MatchString(program+" "+arg)
 		if mayBeValue && !optionWithValue.MatchString(program+" "+arg) {
-			isExpected = false // after an unknown option, the script can't be told from its arguments
+			isExpected = false // after an unknown option, any word may be the script
 		}
 		match := scriptOrTask.FindStringSubmatch(arg)
 		if isOption || match == nil {
@@ -189,7 +189,7 @@ func jobNameWordsFromCall(args []string) []string {
 	return append([]string{strings.Join(name, "-")}, extra...)
 }
 
-// maxExpandedLength is the length of the longest variable that may stand for a program or a script.
+// maxExpandedLength is the length of the longest variable that may name a program or a script.
 const maxExpandedLength = 200
 
 // expandArgs returns the words of a program call without their quotes. A word that is just a variable of env becomes
