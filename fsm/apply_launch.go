@@ -116,6 +116,8 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 			switch {
 			case skipReason != "":
 				a.skipTarget(r, i, skipReason)
+			case slots.describeLostSlot(t.machineName()) != "":
+				a.endTargetAsDown(r, i, slots.describeLostSlot(t.machineName()))
 			case slots.hasSlotFor(t.machineName(), len(picked)):
 				if !a.endTargetIfRebooting(r, i) {
 					picked = append(picked, i)

@@ -117,10 +117,15 @@ func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 	if text == "" || r.Cause == saltpeter.CauseExec {
 		return false
 	}
+	a.endTargetAsDown(r, i, text)
+	return true
+}
+
+// endTargetAsDown ends a target without a grant, as if its machine had missed the ping before the run.
+func (a *applier) endTargetAsDown(r *run, i uint32, text string) {
 	r.AllSelected = false
 	r.DownAtStart++ // so it doesn't count toward stop_after_failures
 	a.endTarget(r, i, targetResult{state: saltpeter.Unreachable, text: text})
-	return true
 }
 
 // isCoveredByReboot reports whether another job's reboot holds back the problem. It never does for a run that reboots

@@ -23,6 +23,8 @@ type resourceSlotBudget struct {
 	resources []string
 	// fleetSlots is how many machines the fleet-wide resources allow the run to launch.
 	fleetSlots int
+	// lostSlots is nil until describeLostSlot needs it.
+	lostSlots map[string]string
 }
 
 // resourceSlotBudgetFor returns a budget that tells how many resource slots the run may take.

@@ -57,6 +57,39 @@ func (s *state) findExpiredLostHolders(nowMillis int64) (expired []saltpeter.Tar
 	return expired
 }
 
+// describeLostSlot returns why the run can't start on a machine, if lost commands hold all its slots of a per-machine
+// resource. The run doesn't wait for those, or one machine that is down would stop the job on all others.
+func (b *resourceSlotBudget) describeLostSlot(machine string) string {
+	if b.lostSlots != nil || b.s.lostHolderRuns.Len() == 0 {
+		return b.lostSlots[machine]
+	}
+
+	b.lostSlots = make(map[string]string)
+	held := make(map[string]int)
+	for _, num := range b.s.lostHolderRuns.Keys() {
+		holder, _ := b.s.runs.Get(num)
+		for _, resource := range b.s.resourcesOf(holder) {
+			if !b.s.isPerMachineResource(resource) || !slices.Contains(b.resources, resource) {
+				continue
+			}
+			for _, i := range holder.LostHolders {
+				name := holder.targetAt(i).machineName()
+				key := slotUsageKey(resource, name)
+				held[key]++
+				if held[key] >= b.s.revision.Settings.Resources[resource].Most {
+					b.lostSlots[name] = "a slot of " + resource + " is " + describeLostHold(holder, name)
+				}
+			}
+		}
+	}
+	return b.lostSlots[machine]
+}
+
+func describeLostHold(r *run, machine string) string {
+	return "held by " + machine + ", which is lost and may still be running; release it: " +
+		plain.SpctlCommand("kill", r.ID, "-m", machine)
+}
+
 // describeLostHolder names a lost target that holds a slot of the resource, and says how to free it. It returns "" if
 // there is none. machine is a machine's name or fleetWide.
 func (s *state) describeLostHolder(resource, machine string) string {
@@ -67,8 +100,7 @@ func (s *state) describeLostHolder(resource, machine string) string {
 		}
 		for _, i := range r.LostHolders {
 			if name := r.targetAt(i).machineName(); machine == fleetWide || machine == name {
-				return "held by " + name + ", which is lost and may still be running; release it: " +
-					plain.SpctlCommand("kill", r.ID, "-m", name)
+				return describeLostHold(r, name)
 			}
 		}
 	}

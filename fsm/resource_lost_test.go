@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -117,4 +118,31 @@ func TestLostHolderIsKeptAndCheckedForRebootAtAnyAge(t *testing.T) {
 		t.Errorf("runs to check for a reboot = %v, want %d", checked, lost.Run)
 	}
 	h.assertNextLaunch(waiting)
+}
+
+func TestLostMachineStopsNoJobOnOtherMachines(t *testing.T) {
+	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	h.endTargets(h.launchManually("holder", nil, "m1", "m2"), asLost, 0)
+	run := h.startOn(nil, "m1", "m2")
+
+	h.endTargets(h.assertNextLaunch(run, "m2"), 0)
+
+	if got, want := h.targetStates(run), []string{"m1 unreachable", "m2 ok"}; !slices.Equal(got, want) {
+		t.Errorf("machines = %q, want %q", got, want)
+	}
+	if text := h.target(saltpeter.TargetRef{Run: run}).Text; !strings.Contains(text, "spctl kill holder_") {
+		t.Errorf("the text %q doesn't say how to free the slot", text)
+	}
+}
+
+func TestRunThatWaitsForMachineEndsWhenItIsLost(t *testing.T) {
+	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	holder := h.launchManually("holder", nil, "m1")
+	run := h.startOn(nil, "m1")
+
+	h.endTargets(holder, asLost)
+
+	if !h.store.View().FindsPlace(run) || h.launchNext(run) != nil || h.run(run).State != saltpeter.RunFailed {
+		t.Errorf("the run is %s, want it failed without a launch", h.run(run).State)
+	}
 }

@@ -82,7 +82,8 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace reports whether a run that is waiting for resource slots can now get them on at least one machine.
+// FindsPlace reports whether a run that is waiting for resource slots can now get them on at least one machine,
+// or has a machine that must not wait for them.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
@@ -95,7 +96,7 @@ func (v *View) FindsPlace(num uint64) bool {
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		switch t := r.targetAt(i); {
 		case t.State != saltpeter.Waiting:
-		case slots.hasSlotFor(t.machineName(), numPicked):
+		case slots.hasSlotFor(t.machineName(), numPicked), slots.describeLostSlot(t.machineName()) != "":
 			return true
 		case v.s.mustGoBeforeLaterTargets(r, t):
 			return false
