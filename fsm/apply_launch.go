@@ -148,7 +148,7 @@ func (s *state) mustGoBeforeLaterTargets(r *run, t *target) bool {
 
 // recordCancelReasonAfterWait returns the reason to cancel a run that has waited for a shared resource, or "" if the
 // run may still start. For example, the job may have been removed during the wait. The reason is also stored in r.Text.
-// From Rules10 on, the method ends the run's waiting targets itself.
+// From Rules10 on, the method ends the run's waiting targets itself, unless the reason is a maintenance or a pause.
 func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	// Only runs that use resources are checked, and only before their first launch.
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
@@ -160,7 +160,9 @@ func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	if reason != "" && a.s.rulesActive(recordsEndReasons) {
 		r.Text = reason
 	}
-	if reason != "" && a.s.cancelsWaitingRunsAsWhole() {
+	obstacles := a.s.findObstacles(a.s.mutableJob(r.Job), r.Cause, activeAt(a.env.Millis))
+	isInMaintenance := obstacles.window != nil && !obstacles.removed // or paused
+	if reason != "" && !isInMaintenance && a.s.cancelsWaitingRunsAsWhole() {
 		if r.retryNumber() == 0 { // a retry that doesn't run leaves its start failed
 			r.EndReason = saltpeter.ReasonCanceled
 		}

@@ -38,13 +38,14 @@ func TestRemovalBetweenBatchesIsReportedWithoutRecovery(t *testing.T) {
 	}
 }
 
-func TestCanceledWaitingRunIsSkippedWithoutMaintenance(t *testing.T) {
+func TestCanceledWaitingRunIsSkipped(t *testing.T) {
 	tests := []struct {
 		name   string
 		cancel func(*harness)
+		want   string
 	}{
-		{"removal", func(h *harness) { h.removeJob("j") }},
-		{"pause", func(h *harness) { h.pauseJob("j") }},
+		{"removal", func(h *harness) { h.removeJob("j") }, "not-started"},
+		{"pause", func(h *harness) { h.pauseJob("j") }, "maintenance"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -56,7 +57,7 @@ func TestCanceledWaitingRunIsSkippedWithoutMaintenance(t *testing.T) {
 			h.endTargets(holder, 0, 0)
 			h.launchNext(run.Num)
 
-			want := []string{"m1 not-started", "m2 not-started"}
+			want := []string{"m1 " + test.want, "m2 " + test.want}
 			if got := h.targetStates(run.Num); !slices.Equal(got, want) {
 				t.Errorf("machines = %q, want %q", got, want)
 			}

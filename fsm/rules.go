@@ -280,5 +280,5 @@ func (s *state) followsRenamedJobs() bool { return s.rulesActive(CodeRules10) }
 func (s *state) omitsRecoveryOfRemovedJob() bool { return s.rulesActive(CodeRules10) }
 
 // cancelsWaitingRunsAsWhole reports whether the machines of a run that is canceled before its first launch end as not
-// started, instead of under maintenance.
+// started, if the reason is neither a maintenance nor a pause.
 func (s *state) cancelsWaitingRunsAsWhole() bool { return s.rulesActive(CodeRules10) }
