@@ -229,9 +229,10 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	node := cluster.Nodes[0]
 	trace := filepath.Join(cluster.Dir, "trace")
 	from := time.Now()
+	// strace counts for each thread. The first twelve syncs are enough for some whole entries.
 	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()),
 		"-e", "trace=fdatasync,fsync,write", "-e", "signal=none",
-		"-e", "inject=fdatasync:error=EIO:when=3+", "-o", trace)
+		"-e", "inject=fdatasync:error=EIO:when=13+", "-o", trace)
 	if err := strace.Start(); err != nil {
 		t.Fatal(err)
 	}
