@@ -117,7 +117,7 @@ func (r *mapReader) warnEmptyKeys() {
 	}
 }
 
-var listKeys = []string{"env", "parameters", "notify", "notify_output"}
+var listKeys = []string{"env", "parameters", "notify", "notify_output", "except"}
 
 // valuePos returns the source position of the field's value. If the mapping may contain a password, the position is
 // marked so that error messages don't show the source line.

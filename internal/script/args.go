@@ -92,9 +92,36 @@ func StripPrefixCommands(args []string) []string {
 	return nil
 }
 
-// shells lists the programs that accept a script with -c. The list includes su, runuser and flock, because they pass
-// the script to a shell.
-var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
+// shells lists the programs that accept a script with -c, and the arguments that may come before it. The list includes
+// su, runuser and flock, because they pass the script to a shell.
+var shells = map[string]prefixCommandSyntax{
+	"sh": shellCommand, "bash": shellCommand, "dash": shellCommand, "ash": shellCommand,
+	"ksh": shellCommand, "zsh": shellCommand, "su": suCommand, "runuser": suCommand,
+	"flock": prefixCommands["flock"],
+}
+
+var (
+	shellCommand = prefixCommandSyntax{optionsWithValue: "oO"}
+	suCommand    = prefixCommandSyntax{optionsWithValue: "sgGw", positionalArgs: 1}
+)
+
+// findScript returns the index of the script among a shell's arguments, or 0 if there is none. A -c after a further
+// operand belongs to that program, as in "flock FILE psql -c QUERY".
+func (c prefixCommandSyntax) findScript(args []string) int {
+	positionalLeft := c.positionalArgs
+	for i := 0; i+1 < len(args) && positionalLeft >= 0; i++ {
+		// An option may end a group of options, as in "bash -ec SCRIPT".
+		switch arg := args[i]; {
+		case arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c")):
+			return i + 1
+		case isShortOption(arg) && strings.Contains(c.optionsWithValue, arg[len(arg)-1:]):
+			i++
+		case !strings.HasPrefix(arg, "-"):
+			positionalLeft--
+		}
+	}
+	return 0
+}
 
 // nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false
 // if there is no script, or if the script needs no check for hidden failures, as with "bash -o pipefail".
@@ -113,20 +140,15 @@ func nestedShellScript(args []string) (script string, shouldCheck bool) {
 
 // nestedScriptIndex returns the index of SCRIPT in a command such as "bash -c SCRIPT", or 0 if there is none.
 func nestedScriptIndex(args []string) int {
-	// Search the original arguments, because flock and runuser are both prefix commands and shells.
-	shellIndex := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
-	if shellIndex < 0 {
-		return 0
-	}
 	if command := StripPrefixCommands(args); len(command) > 0 && harmlessPrograms[command[0]] {
 		return 0 // for example, "echo sh -c …" runs no shell
 	}
-	shellArgs := args[shellIndex:]
-	for i, arg := range shellArgs {
-		// The option -c may end a group of options, as in "bash -ec SCRIPT".
-		takesScript := arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c"))
-		if takesScript && i+1 < len(shellArgs) {
-			return shellIndex + i + 1
+	// Search the original arguments, because flock and runuser are both prefix commands and shells.
+	for i, arg := range args {
+		if shell, isShell := shells[path.Base(arg)]; isShell {
+			if script := shell.findScript(args[i+1:]); script > 0 {
+				return i + 1 + script
+			}
 		}
 	}
 	return 0

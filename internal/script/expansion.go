@@ -63,8 +63,8 @@ func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) b
 // IsMisreadInEnv reports whether a variable's value has shell syntax that is certainly meant to be expanded. A password
 // may have any text, and a variable such as GIT_SSH_COMMAND is passed to a shell by the program that reads it.
 func IsMisreadInEnv(name, value string, isDefined func(name string) bool) bool {
-	mayBePassword := IsSecretName(name) && !pathListPattern.MatchString(value)
-	isCommand := strings.HasSuffix(name, "COMMAND") || strings.HasSuffix(name, "CMD")
+	mayBePassword := (IsSecretName(name) || MayContainSecret(value)) && !pathListPattern.MatchString(value)
+	isCommand := strings.HasSuffix(name, "COMMAND") || strings.HasSuffix(name, "CMD") || name == "BASH_ENV"
 	return !mayBePassword && !isCommand && describeShellSyntax(name, value, isDefined) != ""
 }
 
@@ -77,7 +77,8 @@ func describeShellSyntax(name, value string, isDefined func(name string) bool) s
 			return "$" + referenced
 		}
 	}
-	if match := homeDirPattern.FindStringSubmatch(value); match != nil {
+	// In host:~/dir, the other host expands it.
+	if match := homeDirPattern.FindStringSubmatch(value); match != nil && strings.ContainsAny(value[:1], "/.$~%") {
 		return match[1]
 	}
 

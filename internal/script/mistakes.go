@@ -2,7 +2,6 @@ package script
 
 import (
 	"errors"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -187,10 +186,9 @@ func (c *Command) findNestedMistake(call *syntax.CallExpr, joins []int) (mistake
 	return mistake, found
 }
 
-// runsPlainShell reports whether the words before a script pass it to this machine's /bin/sh.
+// runsPlainShell reports whether the words before a script pass it to this machine's /bin/sh. su and flock use
+// the user's shell instead.
 func runsPlainShell(words []string) bool {
-	if command := StripPrefixCommands(words); len(command) > 0 {
-		return command[0] == "sh" || command[0] == "dash"
-	}
-	return slices.ContainsFunc(words, func(word string) bool { return path.Base(word) == "flock" })
+	command := StripPrefixCommands(words)
+	return len(command) > 0 && (command[0] == "sh" || command[0] == "dash")
 }

@@ -93,10 +93,11 @@ const (
 	findBash     = `sp_bash=/bin/bash; [ -x $sp_bash ] || sp_bash=$(command -v bash)` + "\n"
 	evalArgument = `eval "shift; $1"`
 
-	// pipefailLines keeps /bin/sh if that has the option. Otherwise Bash takes the place of dash, and must also expand
-	// the backslashes of echo.
+	// pipefailLines keeps /bin/sh if that has the option. Otherwise Bash takes the place of dash. It must then expand
+	// the backslashes of echo, and let the command assign UID, EUID and GROUPS, as it does if it inherits them.
 	pipefailLines = findBash + `command set +o pipefail 2> /dev/null || [ ! -x "$sp_bash" ] ||
-exec "$sp_bash" --posix -c 'echo() { builtin echo -e "$@"; }; '"$1" "$0"
+UID=$UID EUID=$EUID GROUPS=$GROUPS exec "$sp_bash" --posix -c 'echo() { builtin echo -e "$@"; }; ` +
+		`[ "$UID" ] || unset UID; [ "$EUID" ] || unset EUID; [ "$GROUPS" ] || unset GROUPS; '"$1" "$0"
 ` + evalArgument
 )
 
@@ -109,6 +110,8 @@ func (c *Command) bashLines() string {
 	mode := "--posix"
 	if notPOSIXPattern.MatchString(c.Text) {
 		mode = "--norc"
+	} else if len(c.FindCalls("source")) > 0 && len(c.FindCalls(".")) == 0 {
+		mode = "--norc ${BASH_VERSION:+--posix}" // only a /bin/sh that is Bash ends a script at a missing source
 	}
 	message := "error: the command needs Bash, because of " + c.Runner.BashSyntax + ", but Bash is not installed"
 	return findBash + `[ -x "$sp_bash" ] && exec "$sp_bash" ` + mode + ` -c "$1" "$0"
@@ -117,7 +120,8 @@ command -v '[[' > /dev/null || { echo ` + plain.ShellQuote(message) + ` >&2; exi
 }
 
 // interpreterLines writes the script to a private file, because many interpreters can't read one from a pipe. The file
-// is in memory if possible, so that a full disk doesn't matter. It isn't executed, since that memory may be noexec.
+// is in memory if possible, so that a full disk doesn't matter. It isn't executed, since that memory may be noexec. It
+// has a directory of its own, because Python imports from there.
 func (r Runner) interpreterLines() string {
 	words := strings.Fields(r.Interpreter)
 	if len(words) > 1 && strings.HasPrefix(words[1], "-S") { // env splits the rest by its own rules
@@ -128,8 +132,9 @@ func (r Runner) interpreterLines() string {
 	}
 
 	// The shell outlasts a TERM, so that it removes the file after the script has ended.
-	return `sp_script=$(command -p mktemp /dev/shm/saltpeter.XXXXXX 2> /dev/null || command -p mktemp) || exit 126
-trap 'command -p rm -f "$sp_script"' EXIT
+	return `sp_dir=$(command -p mktemp -d /dev/shm/saltpeter.XXXXXX 2> /dev/null || command -p mktemp -d) || exit 126
+trap 'command -p rm -rf "$sp_dir"' EXIT
+sp_script=$sp_dir/script
 printf '%s\n' "$1" > "$sp_script" || exit 126
 trap : TERM INT HUP
 command -- ` + strings.Join(words, " ") + ` "$sp_script"`

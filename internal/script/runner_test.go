@@ -94,6 +94,9 @@ var soundCommands = []string{
 	`find one -exec wc -l {} + && echo {{.Name}}`,
 	`case $(dump | tail -n 1) in 1*) echo one ;; *) echo other ;; esac`,
 	`((echo a); (echo b))`,
+	`source ./missing 2> /dev/null; echo went on`,
+	`echo 'echo "$2"' > a.sh; bash a.sh -c 'dump|cksum'`,
+	`dump | cksum; env | grep -c UID`,
 	"#!/bin/sh\necho portable; broken; echo went on",
 }
 
@@ -191,7 +194,7 @@ func TestCommandsGetTheRunnerThatTheyNeed(t *testing.T) {
 		{"#!/bin/bash\nif [[ $BASH_SOURCE == \"$0\" ]]; then echo \"main $#\"; fi; cat", result{"main 0\n", 0}},
 		{"#!/usr/bin/env -S A='b c' sh -e\necho \"$A\"; broken; echo deleting", result{"b c\nhalf\n", 3}},
 		{"#!/usr/bin/awk -f\nBEGIN { print \"it's\", 6 * 7 | \"cat\"; exit 4 }", result{"it's 42\n", 4}},
-		{"#!/bin/sh\nstat -c %a \"$0\"; umask", result{"600\n" + currentUmask(t), 0}},
+		{"#!/bin/sh\nstat -c %a \"${0%/*}\"; umask", result{"700\n" + currentUmask(t), 0}},
 		{"#!/no/such/python\necho deleting", result{"", 127}},
 	}
 	forEachShell(t, func(t *testing.T, shell []string) {
@@ -277,4 +280,16 @@ func FuzzCommand(f *testing.F) {
 			}
 		}
 	})
+}
+
+// Bash has read-only variables with these names, but dash doesn't.
+func TestPipefailLetsDashCommandAssignAnyVariable(t *testing.T) {
+	testenv.RequireProgram(t, "bash")
+	const command = `echo UID=7 > vars; . ./vars; GROUPS="a b"; EUID=8; echo $UID $EUID $GROUPS; broken | cat`
+
+	got := runIn(t, []string{testenv.RequireProgram(t, "dash")}, CommandLine(command, nil))
+
+	if want := (result{"7 8 a b\nhalf\n", 3}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 }
