@@ -90,6 +90,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 		"command: >\n  sudo bash -c \"cd $DIR\n  prune\"",
 		"command: sh -c 'dump &> /dev/null && prune'",
 		"command: flock /run/lock sh -c '[[ -f a ]] && prune'",
+		"command: flock --wait 60 /run/lock -c 'if prune; then'",
 		"command: |\n" + strings.Repeat("  echo a long script\n", 2000) + "  --keep-last 3",
 		reboot + "  check: >\n    curl localhost\n      --fail",
 	} {

@@ -114,7 +114,8 @@ func (c prefixCommandSyntax) findScript(args []string) int {
 		switch arg := args[i]; {
 		case arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c")):
 			return i + 1
-		case isShortOption(arg) && strings.Contains(c.optionsWithValue, arg[len(arg)-1:]):
+		case isShortOption(arg) && strings.Contains(c.optionsWithValue, arg[len(arg)-1:]),
+			slices.Contains([]string{"--timeout", "--wait", "--conflict-exit-code", "--shell", "--group"}, arg):
 			i++
 		case !strings.HasPrefix(arg, "-"):
 			positionalLeft--
