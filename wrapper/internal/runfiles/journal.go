@@ -62,8 +62,9 @@ func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	return j
 }
 
+// entryPath includes the launch, because two clusters may use the same run number on one machine.
 func (j *FileJournal) entryPath(entry JournalEntry) string {
-	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", entry.RunNum, entry.Target))
+	return filepath.Join(j.dir, fmt.Sprintf("%d-%d-%s.json", entry.RunNum, entry.Target, entry.Launch))
 }
 
 // Write implements Journal. It replaces any earlier entry for the same run and target. If entry.Wrapper is 0, Write
