@@ -3,6 +3,8 @@ package saltclient
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -142,6 +144,23 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 		}
 	}
 	return sortUnique(others)
+}
+
+// KeyedMinions returns the minions whose keys each working master has accepted, sorted, by the master's name.
+func (m *Masters) KeyedMinions(ctx context.Context) map[string][]string {
+	m.forEachConnection(func(c *masterConnection) {
+		if c.isWorking() {
+			c.refreshFingerprints(ctx)
+		}
+	})
+
+	minions := make(map[string][]string)
+	for _, c := range slices.DeleteFunc(m.allConnections(), func(c *masterConnection) bool { return !c.isWorking() }) {
+		c.mu.Lock()
+		minions[c.master.Name()] = slices.Sorted(maps.Keys(c.fingerprints.Marks))
+		c.mu.Unlock()
+	}
+	return minions
 }
 
 // KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the State field of

@@ -2,12 +2,14 @@ package doctor
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -57,6 +59,23 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 			f.addProblem(level, "minions", hint, "%s", reason)
 		}
 		f.checkMasterHealth(s.Name, &s.Health)
+	}
+}
+
+// checkMastersShareKeys warns of the minions that a master couldn't take over from another. Masters without a common
+// minion serve separate fleets.
+func (f *findings) checkMastersShareKeys(minionsByMaster map[string][]string) {
+	masters := slices.Sorted(maps.Keys(minionsByMaster))
+	for _, master := range masters {
+		hasKey := sets.Of(minionsByMaster[master])
+		for _, other := range masters {
+			all := minionsByMaster[other]
+			missing := slices.DeleteFunc(slices.Clone(all), func(minion string) bool { return hasKey[minion] })
+			if len(missing) > 0 && len(missing) < len(all) {
+				f.addProblem(api.LevelWarn, "keys", "accept those keys there, or delete them everywhere: salt-key -L",
+					"%s lacks the key of %s, which %s has accepted", master, formatTruncatedList(missing), other)
+			}
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package doctor
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,5 +56,20 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 	bothKeys := map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}
 	if master := findMasterWithSilentMinions(bothKeys, []saltclient.MasterState{silent, responsive}); master != nil {
 		t.Errorf("a minion of two masters was attributed to %s alone", master.Name)
+	}
+}
+
+func TestMastersWithEquallyManyButDifferentKeys(t *testing.T) {
+	var f findings
+
+	f.checkMastersShareKeys(map[string][]string{"salt01": {"a", "b"}, "salt02": {"a", "c"}, "separate": {"x", "y"}})
+
+	want := []string{
+		"salt01 lacks the key of c, which salt02 has accepted",
+		"salt02 lacks the key of b, which salt01 has accepted",
+	}
+	lines := checkLines(&api.Health{Checks: f.Findings}, "")
+	if !slices.EqualFunc(lines, want, strings.Contains) {
+		t.Errorf("got %q, want %q", lines, want)
 	}
 }

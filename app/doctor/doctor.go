@@ -105,6 +105,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 			}
 		}
 		f.checkMasters(states)
+		f.checkMastersShareKeys(d.Salt.Client.KeyedMinions(ctx))
 		f.checkIdentityMode(settings.WrapperIdentity)
 	} else {
 		f.addLocalLauncherFinding()

@@ -76,7 +76,7 @@ var allowedImports = map[string][]string{
 		"internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway", "internal/optional",
 		"internal/departures", "internal/sets"},
 	"app/doctor": {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire",
-		"saltclient", "internal/units", "internal/plain"},
+		"saltclient", "internal/units", "internal/plain", "internal/sets"},
 	"app/waiting": {"internal/sleep", "wsgateway"},
 	"app/backup": {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo",
 		"internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
