@@ -72,6 +72,9 @@ type GrantRequest struct {
 	Nonce Nonce       `cbor:"3,keyasint"`
 	// Ask numbers the wrapper's requests, starting at 1. A grant repeats the number of the request that it answers.
 	Ask uint32 `cbor:"4,keyasint"`
+	// HasReloaded is true if the minion has reloaded its grains or pillar during a splay. The leader clears it before
+	// it proposes the grant.
+	HasReloaded bool `cbor:"5,keyasint,omitempty" since:"-"`
 }
 
 // GrantResponse is the leader's response to a [GrantRequest]. It is sent after the request has been committed.

@@ -27,7 +27,7 @@ type Matched struct {
 	// Unchecked lists the machines that are left out although they might match. Their pillar has errors, or they are
 	// silent and no master has their data.
 	Unchecked []string `json:"unchecked,omitempty"`
-	// Disputed lists the machines that have left the job, although their minions say that they match.
+	// Disputed lists the machines that have a [MatchedMachine.Conflict].
 	Disputed []string `json:"disputed,omitempty"`
 }
 
@@ -43,7 +43,7 @@ type MatchedMachine struct {
 	// Maintenance describes the active maintenance window that covers the machine, including its reason if it has one.
 	// It is empty if there is no such window.
 	Maintenance string `json:"maintenance,omitempty"`
-	// Conflict is set only by nodes that keep a machine in its job against the masters' cache. It says what to do.
+	// Conflict is set if Salt's copies of the machine's data disagreed at its last check. It says what to do.
 	Conflict string `json:"conflict,omitempty"`
 	// LacksData reports that it is kept from the last run, because the masters' data is missing or in doubt.
 	LacksData bool `json:"lacks_data,omitempty"`

@@ -151,6 +151,7 @@ func (a *App) newAlertWatcher(term uint64) *alerts.Watcher {
 		State:         a.state,
 		Term:          term,
 		IsRunning:     a.scheduler.IsConfirmedRunning,
+		HasHadSuspect: a.scheduler.HasHadSuspect,
 		Cluster:       a.members.Inspect,
 		Salt:          a.salt.Problem,
 		Wall:          a.wallClock,

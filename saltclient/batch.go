@@ -3,6 +3,7 @@ package saltclient
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -169,6 +170,9 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 			Target:   TargetExpression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
 			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
+		}
+		if slices.ContainsFunc(launches, func(l *pendingLaunch) bool { return l.publication.Output > 0 }) {
+			p.Output = maxBundleOutputBytes
 		}
 	}
 

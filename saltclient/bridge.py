@@ -598,7 +598,8 @@ class Bridge:
         opts = self.config.opts
         return {"salt": salt.version.__version__, "filtered": bool(opts.get("zmq_filtering")), "bus": self.bus.up,
                 "job_cache": bool(opts.get("job_cache", True)), "data_cache": bool(opts.get("minion_data_cache", True)),
-                "syndics": bool(opts.get("order_masters")), "keys": len(self.config.get(new_matcher)._pki_minions())}
+                "pillar_cache": bool(opts.get("pillar_cache")), "syndics": bool(opts.get("order_masters")),
+                "keys": len(self.config.get(new_matcher)._pki_minions())}
 
 
 def cache_status(cache, minion):

@@ -243,6 +243,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 		Filtered, Bus bool   // whether zmq_filtering is on, and whether the event bus is connected
 		JobCache      bool   `json:"job_cache"`
 		DataCache     bool   `json:"data_cache"`
+		PillarCache   bool   `json:"pillar_cache"`
 		Syndics       bool
 		Keys          int // number of accepted keys
 	}
@@ -259,6 +260,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 		return Health{}, err
 	}
 	health := Health{Version: resp.Salt, Took: time.Since(start), Filtered: resp.Filtered, Minions: resp.Keys}
+	health.HasPillarCache = resp.PillarCache
 
 	var notes []string
 	if !resp.Bus {

@@ -18,7 +18,7 @@ type MinionMatch struct {
 	// Masters lists the masters that match the machine and have accepted its key, sorted by name. It is empty if no
 	// master has accepted the key.
 	Masters []string
-	// Deprecated: Conflict is always empty, because no machine stays in a job against the masters' cache.
+	// Conflict explains why the machine's last start was disputed. MatchMinions leaves it empty.
 	Conflict string
 	// LacksData reports that it stays in its job without usable data on any master. MatchMinions leaves it false.
 	LacksData bool

@@ -69,15 +69,19 @@ func (s *PublicationBuilder) Publication(
 		return nil, err
 	}
 
-	if s.Module {
-		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.executionModuleKwargs()}, nil
+	p := &Publication{ID: launch.ID}
+	if payload.matchTerms != nil {
+		p.Output = maxErrorTextBytes // a decline must not wait for the next lookup in the job cache
 	}
-	return &Publication{
-		ID:       launch.ID,
-		Function: "cmd.run_all",
-		Kwargs:   cmdRunAllKwargs(payload.commandTemplate(), wrapperStartTimeout),
-		payload:  &payload, // lets this launch be bundled with others into one Salt job
-	}, nil
+	if s.Module {
+		p.Function = "saltpeter.launch"
+		p.Kwargs = payload.executionModuleKwargs()
+		return p, nil
+	}
+	p.Function = "cmd.run_all"
+	p.Kwargs = cmdRunAllKwargs(payload.commandTemplate(), wrapperStartTimeout)
+	p.payload = &payload // lets this launch be bundled with others into one Salt job
+	return p, nil
 }
 
 // cmdRunAllKwargs returns the keyword arguments for Salt's cmd.run_all function. Salt renders the given command as a

@@ -10,7 +10,8 @@ import (
 )
 
 // Refused returns a failure for each of the given machines on which the wrapper could not be started. A failure appears
-// only after the minion has reported it to a master. Refused implements scheduler.LaunchErrorSource.
+// only after the minion has reported it to a master. A decline appears only once, because the launch may then be sent
+// again. Refused implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
 ) (failures []saltpeter.WrapperlessResult) {
@@ -30,19 +31,37 @@ func (m *Masters) Refused(
 		})
 	}
 
+	readJob := func(jobID saltpeter.LaunchID, outputLimit int, visit func(*Return)) {
+		if unread := m.history.withoutDeclined(launch, jobID, machines); len(unread) > 0 {
+			m.forEachReturn(ctx, jobID, unread, outputLimit, visit)
+		}
+	}
+
 	// The launch may have been sent in a bundle, a Salt job that starts several launches and has its own job ID.
 	_, bundleIDs := m.history.mastersAndBundleIDs(launch)
 	for _, bundleID := range bundleIDs {
-		m.forEachReturn(ctx, bundleID, machines, maxBundleOutputBytes, func(r *Return) {
+		readJob(bundleID, maxBundleOutputBytes, func(r *Return) {
 			if failure := r.extractLaunchFailure(launch); failure != nil {
 				addIfFailed(failure)
 			}
 		})
 	}
 
-	// It may also have been sent on its own, with the launch ID as the job ID.
+	// It may also have been sent on its own.
 	if len(failures) == 0 {
-		m.forEachReturn(ctx, launch, machines, maxErrorTextBytes, addIfFailed)
+		for _, jobID := range m.history.ownJobIDs(launch) {
+			readJob(jobID, maxErrorTextBytes, addIfFailed)
+		}
+	}
+
+	var declined []string
+	for i := range failures {
+		if failures[i].Unmatched {
+			declined = append(declined, failures[i].Machine)
+		}
+	}
+	if len(declined) > 0 && m.opts.QuestionID != nil {
+		m.history.recordDeclines(launch, m.opts.QuestionID(machines), declined)
 	}
 	return failures
 }

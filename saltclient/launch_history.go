@@ -44,6 +44,11 @@ type launchRecord struct {
 	masters    []string             // masters that published the launch
 	bundles    []saltpeter.LaunchID // IDs of the Salt jobs that carried the launch together with others
 	isRepeated bool                 // the launch was sent again after a master had published it
+
+	// A minion ignores a job ID that it has seen, so each decline gives the launch a new one.
+	newJobIDs []saltpeter.LaunchID
+	// declined holds, for each machine that has declined, the launch's job IDs until then.
+	declined map[string][]saltpeter.LaunchID
 }
 
 func newLaunchHistory() launchRoutingHistory {
@@ -103,6 +108,47 @@ func (h *launchRoutingHistory) recordLaunchInBundle(id, bundleID saltpeter.Launc
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
 	record.bundles = append(record.bundles, bundleID)
+}
+
+// ownJobIDs returns the IDs of the Salt jobs that may carry only this launch, oldest first.
+func (h *launchRoutingHistory) ownJobIDs(id saltpeter.LaunchID) []saltpeter.LaunchID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	ids := []saltpeter.LaunchID{id}
+	if record := h.launches[id]; record != nil {
+		ids = append(ids, record.newJobIDs...)
+	}
+	return ids
+}
+
+func (h *launchRoutingHistory) currentJobID(id saltpeter.LaunchID) saltpeter.LaunchID {
+	ids := h.ownJobIDs(id)
+	return ids[len(ids)-1]
+}
+
+// recordDeclines records that machines have declined a launch, and the job ID under which it is sent from now on.
+func (h *launchRoutingHistory) recordDeclines(id, newJobID saltpeter.LaunchID, machines []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.getOrAddLaunch(id)
+	if record.declined == nil {
+		record.declined = make(map[string][]saltpeter.LaunchID)
+	}
+	used := slices.Concat([]saltpeter.LaunchID{id}, record.bundles, record.newJobIDs)
+	for _, machine := range machines {
+		record.declined[machine] = used
+	}
+	record.newJobIDs = append(record.newJobIDs, newJobID)
+}
+
+// withoutDeclined returns the machines whose returns to one of a launch's Salt jobs may still be news.
+func (h *launchRoutingHistory) withoutDeclined(id, jobID saltpeter.LaunchID, machines []string) []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.launches[id]
+	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool {
+		return record != nil && slices.Contains(record.declined[machine], jobID)
+	})
 }
 
 // getOrAddLaunch returns the launchRecord for id, and creates it if necessary. h.mu must be held.

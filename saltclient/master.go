@@ -143,6 +143,8 @@ type Health struct {
 	Filtered bool
 	Minions  int    // number of accepted keys
 	Notes    string // warnings for the operator, such as a buggy Salt version or a missing permission
+	// HasPillarCache is true if the master is known to have Salt's option pillar_cache.
+	HasPillarCache bool
 }
 
 // Errors from Master methods wrap one of these errors, called their class. The class tells the caller whether to retry.

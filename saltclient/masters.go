@@ -88,12 +88,23 @@ type Masters struct {
 	expansions targetMatchCache
 	// unlocated holds the names of the machines whose master is in doubt.
 	unlocated sync.Map
+
+	disputes     disputeMemory
+	lookupGroup  singleflight.Group // by expression
+	searchGroup  singleflight.Group // by expression
+	renewalGroup singleflight.Group // by machine
+	renewalSlots chan struct{}      // enforces maxRenewals
 }
 
 // NewMasters returns a Masters. Call Run to start monitoring the masters.
 func NewMasters(opts Options) *Masters {
 	opts.Limits = opts.Limits.withDefaults()
-	return &Masters{opts: opts, connections: make(map[string]*masterConnection), history: newLaunchHistory()}
+	return &Masters{
+		opts:         opts,
+		connections:  make(map[string]*masterConnection),
+		history:      newLaunchHistory(),
+		renewalSlots: make(chan struct{}, maxRenewals),
+	}
 }
 
 // Run monitors the health, accepted keys and minion reachability of every master until ctx is done.
@@ -224,15 +235,19 @@ var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, 
 // those machines. If needUp is true, Resolve also pings the machines to find out which are up.
 //
 // If the target is a list of IDs, the result also includes the IDs that no master has a key for. They count as down.
+// It includes the suspects too, which must not start without a ruling (see [Masters.FindSuspects]).
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	found, err := m.findMachines(ctx, &job)
-	if err != nil {
+	machines := sortUnique(slices.Concat(found.all, found.suspects))
+	if err != nil && len(machines) == 0 {
 		return nil, err
 	}
+	if !job.UseWrapper {
+		m.suspectNewHolders(jobTargetExpression(&job), found)
+	}
 
-	machines := slices.Clone(found.all)
 	neededCount := job.NumberOfTargets // how many machines must be up; needAllMachines if the job has no limit
 	if len(subset) > 0 {
 		inSubset := sets.Of(subset)

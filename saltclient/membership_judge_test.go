@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -59,6 +61,7 @@ type simulatedSite struct {
 type siteRun struct {
 	machines []string // without the unmatched ones
 	ran      map[string]int
+	disputed []string
 }
 
 func TestJobsHaveTheRightMachines(t *testing.T) {
@@ -104,6 +107,7 @@ func (s *simulatedSite) addMachine(name string) {
 	m := &siteMachine{name: name, role: []string{"db", "web"}[s.rng.IntN(2)]}
 	s.UpdateMinion(name, func(minion *salttest.Minion) {
 		m.Minion = minion
+		m.Sources = func(string) salttest.Data { return m.sources() }
 		m.Down = true
 		m.UncachedOn = slices.Clone(siteMasters)
 		if isDeadKey := s.rng.IntN(8) == 0; !isDeadKey {
@@ -124,6 +128,7 @@ func (s *simulatedSite) simulate() {
 	s.reviveMaster()
 	for _, m := range s.machines {
 		m.isPillarBroken = false
+		m.inMaintenance = false
 		m.calmRuns = 0
 		s.UpdateMinion(m.name, func(*salttest.Minion) {
 			s.boot(m)
@@ -295,9 +300,30 @@ func (s *simulatedSite) disturbMachine(m *siteMachine, master string) string {
 	return "its sources say " + m.role
 }
 
-// run does what the scheduler would: it publishes, repeats that for silent machines, and then pings them.
+// settle applies the rulings on some machines of a run, and returns the machines that don't get the launch.
+func (s *simulatedSite) settle(run *siteRun, machines []string, cause optional.Suspicion) (ended []string) {
+	var mu sync.Mutex
+	s.Settle(s.t.Context(), s.job, machines, cause, func(machine string, ruling optional.Ruling) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch ruling.State {
+		case saltpeter.Launched:
+			return
+		case saltpeter.Unmatched:
+			run.machines = slices.DeleteFunc(run.machines, func(name string) bool { return name == machine })
+		default:
+			run.disputed = append(run.disputed, machine)
+		}
+		ended = append(ended, machine)
+	})
+	return ended
+}
+
+// run does what the scheduler would: it settles disputes, publishes, repeats that for silent machines, and then pings
+// them.
 func (s *simulatedSite) run() (siteRun, error) {
 	ctx := s.t.Context()
+	s.SearchForHolders(ctx, s.job)
 	found, err := s.Resolve(ctx, *s.job, nil, false)
 	for _, master := range s.livingMasters() {
 		s.fakeMaster(master).ClearFaults()
@@ -313,16 +339,27 @@ func (s *simulatedSite) run() (siteRun, error) {
 		}
 	}
 
-	for attempt := 0; attempt < 4 && len(silent) > 0; attempt++ {
-		s.Publish(ctx, &saltpeter.Launch{ID: id, Machines: silent, IsFirstAttempt: attempt == 0}, s.job, time.Minute)
+	drop := func(ended []string) {
+		silent = slices.DeleteFunc(silent, func(name string) bool { return slices.Contains(ended, name) })
+	}
+	drop(s.settle(&run, s.FindSuspects(s.job, silent), optional.FoundByMatch))
+	run.ran = make(map[string]int)
+	s.OnExecute(func(minion string, _ *saltclient.Publication) saltclient.Return {
+		run.ran[minion]++
+		return saltclient.Return{Success: true}
+	})
+
+	for attempt, isFirst := 0, true; attempt < 6 && len(silent) > 0; attempt++ {
+		s.Publish(ctx, &saltpeter.Launch{ID: id, Machines: silent, IsFirstAttempt: isFirst}, s.job, time.Minute)
+		isFirst = false
 		for _, refusal := range s.Refused(ctx, id, silent) {
-			isRefused := func(name string) bool { return name == refusal.Machine }
-			silent = slices.DeleteFunc(silent, isRefused)
+			ended := []string{refusal.Machine}
 			if refusal.Unmatched {
-				run.machines = slices.DeleteFunc(run.machines, isRefused)
+				ended = s.settle(&run, ended, optional.Declined)
 			}
+			isFirst = isFirst || len(ended) == 0
+			drop(ended)
 		}
-		run.ran = s.Executions(id)
 		for _, name := range silent {
 			if run.ran[name] > 0 {
 				s.WrapperConnected(id, name)
@@ -421,19 +458,30 @@ func (s *simulatedSite) checkMachine(m *siteMachine, run siteRun, doAllAnswer bo
 	hasRole := isAll(own, "db")
 	isRefused := slices.Contains(cached, "web") && !slices.Contains(cached, "db")
 
-	// A machine that is off can't say which master it uses. The manual lets it stay until a run has reported it, or
+	// docs/salt.md: "A change counts once Salt has compiled it for that machine"
+	if canRun && doAllAnswer && !m.isPillarBroken && slices.Contains(cachedOnItsMasters, m.role) {
+		s.check(m, m.role == "db" || !hasRun, "it ran, although its sources have taken the role")
+		s.check(m, m.role == "web" || isInRun, "its sources give it the role, and the run doesn't report it")
+	}
+	if slices.Contains(run.disputed, m.name) {
+		isAgreed := isAll(slices.Concat(own, cachedOnItsMasters), m.role) && !m.Down
+		s.check(m, !hasRun && !isAgreed, "it is disputed without a reason")
+		return
+	}
+
+	// A machine that is off can't say which master it uses. The design lets it stay until a run has reported it, or
 	// for good if the leader last saw it on a master without its data.
 	isInDoubt := wasInLastRun && (hasUnusable(cachedOnItsMasters) || (m.Down && hasUnusable(cached)))
-	if doAllAnswer && isRefused && !isInDoubt {
+	if doAllAnswer && isRefused && !isInDoubt && !m.inMaintenance {
 		s.check(m, !isInRun, "all usable data excludes it")
 	}
 
-	// The manual accepts that a machine leaves if its own master has a wrong copy that looks healthy.
-	isRefusedByItsMaster := s.deadMaster == "" && isRefused && slices.Contains(cachedOnItsMasters, "web")
+	// A silent machine leaves if its own master has a wrong copy that looks healthy.
+	isRefusedByItsMaster := m.Down && s.deadMaster == "" && isRefused && slices.Contains(cachedOnItsMasters, "web")
 	// DESIGN.md: "A minion that is silent or slow counts as using the master through which it was last reached".
 	hasMoved := !slices.Equal(m.Masters, m.mastersAtLastRun)
 	mayHaveLeftWhileOff := doAllAnswer && isRefused && m.Down && (m.wasUnreachable || m.inMaintenance || hasMoved)
-	if isMember && hasRole && !isRefusedByItsMaster && !mayHaveLeftWhileOff {
+	if isMember && hasRole && m.role == "db" && !isRefusedByItsMaster && !mayHaveLeftWhileOff {
 		s.check(m, isInRun, "it has its role, and has dropped out")
 	}
 
@@ -449,11 +497,12 @@ func (s *simulatedSite) checkMachine(m *siteMachine, run siteRun, doAllAnswer bo
 	if !wasInLastRun && m.Down && !slices.Contains(cached, "db") && doAllAnswer {
 		s.check(m, !isInRun, "a silent minion has joined without data")
 	}
-	if doAllAnswer && slices.Contains(cached, "db") && (m.Down || hasRole) {
+	if doAllAnswer && slices.Contains(cachedOnItsMasters, "db") && hasRole && m.role == "db" {
 		s.check(m, isInRun, "a master expects it, and the run doesn't")
 	}
 	// The leader can't notice a new role if the cache was filled and lost again between two runs.
-	if doAllAnswer && m.calmRuns > 0 && canRun && hasRole && !isRefused && !m.hasBeenRefused {
+	isCompiled := !isRefused && !slices.Contains(cachedOnItsMasters, "web")
+	if doAllAnswer && m.calmRuns > 0 && canRun && hasRole && isCompiled && !m.hasBeenRefused {
 		s.check(m, hasRun, "a machine with the role has not joined")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -65,14 +66,31 @@ func (s *site) replaceLeader() {
 }
 
 func compoundJob(targets string) *saltpeter.Job {
-	return &saltpeter.Job{TargetType: "compound", Targets: []string{targets}, Command: "true", WrapperPath: "/w"}
+	return &saltpeter.Job{
+		TargetType: "compound", Targets: []string{targets}, Command: "true", WrapperPath: "/w", UseWrapper: true,
+	}
+}
+
+// withoutLeavers settles the suspects among the machines, and removes those that have left.
+func (s *site) withoutLeavers(job *saltpeter.Job, found []saltpeter.ResolvedMachine) []saltpeter.ResolvedMachine {
+	var names []string
+	for _, machine := range found {
+		names = append(names, machine.Machine)
+	}
+	var states sync.Map
+	s.Settle(s.t.Context(), job, s.FindSuspects(job, names), optional.FoundByMatch,
+		func(machine string, ruling optional.Ruling) { states.Store(machine, ruling.State) })
+	return slices.DeleteFunc(found, func(machine saltpeter.ResolvedMachine) bool {
+		state, _ := states.Load(machine.Machine)
+		return state == saltpeter.Unmatched
+	})
 }
 
 func (s *site) assertMachines(targets, want string) {
 	s.t.Helper()
 	found, err := s.Resolve(s.t.Context(), *compoundJob(targets), nil, false)
 	var names []string
-	for _, machine := range found {
+	for _, machine := range s.withoutLeavers(compoundJob(targets), found) {
 		names = append(names, machine.Machine)
 	}
 	if got := strings.Join(names, " "); got != want || err != nil {
@@ -104,7 +122,7 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 		{"excluded by its ID", "G@role:db and not db2", newcomer, salttest.Minion{UncachedOn: both}, "db1"},
 		{"included by its ID", "G@role:db or db*", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
 		{"another master has data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both[:1]}, "db1"},
-		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1]}, "db1 db2"},
+		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1], Down: true}, "db1 db2"},
 		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"newcomer without pillar", "db1 or I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
 		{"silent without pillar", "not I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar, Down: true}, "db1 web"},
@@ -425,7 +443,7 @@ func TestJobThatPicksTooFewFallsBackOnItsLastMachines(t *testing.T) {
 	}{
 		{"lost cache and a busy minion", "G@role:db", 2, loseCacheWhileBusy, "db1 db2"},
 		{"the same, but enough others", "G@role:db", 1, loseCacheWhileBusy, "db1"},
-		{"refused by the masters", "I@role:db", 2, wrongCache, "db1"},
+		{"wrong cache", "I@role:db", 2, wrongCache, "db1 db2"},
 		{"new role", "G@role:db", 2, func(m *salttest.Minion) { m.Grains = nil }, "db1"},
 		{"key deleted", "G@role:db", 2, func(m *salttest.Minion) { m.NoKey = true }, "db1"},
 	}
@@ -476,7 +494,7 @@ func (s *site) describeCandidates(targets string, count int) string {
 	}
 
 	var words []string
-	for _, machine := range found {
+	for _, machine := range s.withoutLeavers(job, found) {
 		words = append(words, machine.Machine)
 		if !machine.Up {
 			words = append(words, "(down)")
@@ -525,6 +543,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 					m.Down = test.isOff
 					m.CompilePillar("one", salttest.Data{})
 					m.LoseCache("two")
+					m.Sources = func(string) salttest.Data { return salttest.Data{} }
 				})
 				test.after(s)
 				start := time.Now()

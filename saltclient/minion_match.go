@@ -23,11 +23,8 @@ import (
 // unmatchedCode.
 const (
 	unmatchedCode = 125
-	// unmatchedPrefix is the start of the message that a minion prints when it declines a job. It is used to recognize
-	// that message within an error from Salt.
-	unmatchedPrefix = "its own data does not match the targets"
-	unmatchedText   = unmatchedPrefix +
-		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
+	// unmatchedText is also recognized within an error from Salt. Launches of release d37ddb10 add more text.
+	unmatchedText = "its own data does not match the targets"
 	// brokenPillarText replaces unmatchedText if the minion can't tell. Its machine then stays in the job.
 	brokenPillarText = "its pillar has errors, so the targets cannot be checked: " +
 		"repair it, then salt MINION saltutil.refresh_pillar"
@@ -35,9 +32,9 @@ const (
 
 // isTargetMismatch reports whether the minion declined the job because its own data does not match the target.
 func (r *Return) isTargetMismatch() bool {
-	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
+	fromScript := r.Code == unmatchedCode && strings.HasPrefix(r.Stdout, unmatchedText)
 	// Saltpeter's own Salt module declines with an error instead. Refused holds the error's message.
-	fromModule := strings.Contains(r.Refused, unmatchedPrefix)
+	fromModule := strings.Contains(r.Refused, unmatchedText)
 	return fromScript || fromModule
 }
 

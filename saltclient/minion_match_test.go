@@ -81,8 +81,8 @@ func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	out, err := exec.Command("/bin/sh", "-c", declineScript(unmatchedText)).Output()
 	code := err.(*exec.ExitError).ExitCode()
 	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toWrapperlessResult(""); !got.Declined ||
-		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
-		t.Errorf("result = %+v, want declined with a refresh_pillar hint and no output", got)
+		!got.Unmatched || len(got.Output) > 0 {
+		t.Errorf("result = %+v, want declined as unmatched, without output", got)
 	}
 	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toWrapperlessResult(""); got.Declined ||
 		got.Code != code {

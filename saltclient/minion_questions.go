@@ -147,13 +147,13 @@ func (m *Masters) pingFilter(e TargetExpression) TargetExpression {
 	return TargetExpression{Type: "compound", Text: terms}
 }
 
-// askUnconfirmed returns those of the machines that match e, although they missed a ping with that filter. A master
-// without a match in its cache publishes no such ping.
+// askUnconfirmed returns those of the machines that match e, although they missed a ping with that filter, and those
+// that say that they don't. A master without a match in its cache publishes no such ping.
 func (m *Masters) askUnconfirmed(
 	ctx context.Context, e TargetExpression, machines []string, pingWait time.Duration,
-) (matching []string) {
-	if e = m.expand(e); m.canAsk(e) && ctx.Err() == nil {
-		matching, _ = m.askMinions(ctx, e, machines, pingWait)
+) (matching, others []string) {
+	if e = m.expand(e); !m.canAsk(e) || ctx.Err() != nil {
+		return nil, nil
 	}
-	return matching
+	return m.askMinions(ctx, e, machines, pingWait)
 }

@@ -117,7 +117,9 @@ func (m *Masters) findUpMachines(
 				m.history.forgetMissedPing(id)
 			}
 		}
-		answered = append(answered, m.askUnconfirmed(ctx, target, unconfirmed, shortageWait)...)
+		matching, declining := m.askUnconfirmed(ctx, target, unconfirmed, shortageWait)
+		answered = append(answered, matching...)
+		m.disputes.suspect(target, declining) // they aren't down
 	}
 	up := sets.Of(answered)
 	hasWorkingMaster := found.keys.minionsOnWorkingMasters()

@@ -128,7 +128,8 @@ func (m *Masters) JudgeEach(
 	}
 	confirmed, err := m.confirmByPing(ctx, e, machines, onConfirmed)
 	if err == nil {
-		for _, machine := range m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed), newcomerWait) {
+		matching, _ := m.askUnconfirmed(ctx, e, machinesExcept(machines, confirmed), newcomerWait)
+		for _, machine := range matching {
 			onConfirmed(machine)
 		}
 	}

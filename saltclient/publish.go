@@ -24,11 +24,15 @@ func (m *Masters) Publish(
 	if launch.IsFollowUp {
 		return m.publishFollowUp(ctx, launch, *job, window)
 	}
+	jobID := m.history.currentJobID(launch.ID)
 	build := func(job *saltpeter.Job) (*Publication, error) {
 		p, err := m.opts.Publication(launch, job, window)
 		if err == nil {
 			p.Target = jobTargetExpression(job)
-			p.ID = launch.ID
+			p.ID = jobID
+			if jobID != launch.ID {
+				p.payload = nil // a bundle is recorded under the publication's ID
+			}
 		}
 		return p, err
 	}

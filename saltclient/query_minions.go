@@ -46,18 +46,7 @@ func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []st
 func (m *Masters) queryEachMinion(
 	ctx context.Context, p Publication, machines []string, onReply func(Return),
 ) (map[string]Reply, error) {
-	p.Output = maxMinionReplyBytes
-	lists := slices.Collect(slices.Chunk(machines, maxMachinesPerListTarget))
-	collector := minionReturnCollector{
-		publication: p,
-		onReply:     onReply,
-		lists:       lists,
-		published:   make([]bool, len(lists)),
-		start:       time.Now(),
-		pending:     slices.Clone(machines),
-		replies:     make(map[string]Reply, len(machines)),
-	}
-	collector.ctx, collector.cancel = context.WithCancel(ctx)
+	collector := newMinionReturnCollector(ctx, p, machines, onReply)
 	defer collector.cancel()
 
 	m.forEachConnection(collector.publishAndPollMaster) // runs the calls concurrently, and waits for them
@@ -67,6 +56,31 @@ func (m *Masters) queryEachMinion(
 	return collector.replies, nil
 }
 
+// newMinionReturnCollector lists the machines as p's target, unless p has one. The caller must call cancel.
+func newMinionReturnCollector(
+	ctx context.Context, p Publication, machines []string, onReply func(Return),
+) *minionReturnCollector {
+	p.Output = maxMinionReplyBytes
+	targets := []TargetExpression{p.Target}
+	if p.Target.Type == "" {
+		targets = nil
+		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
+			targets = append(targets, TargetExpression{Type: "list", Text: list})
+		}
+	}
+	collector := &minionReturnCollector{
+		publication: p,
+		onReply:     onReply,
+		targets:     targets,
+		published:   make([]bool, len(targets)),
+		start:       time.Now(),
+		pending:     slices.Clone(machines),
+		replies:     make(map[string]Reply, len(machines)),
+	}
+	collector.ctx, collector.cancel = context.WithCancel(ctx)
+	return collector
+}
+
 // minionReturnCollector holds the state of one call to QueryMinions. One goroutine per master publishes the Salt job
 // and adds the minions' results.
 type minionReturnCollector struct {
@@ -74,13 +88,13 @@ type minionReturnCollector struct {
 	cancel      context.CancelFunc
 	publication Publication
 	onReply     func(Return)
-	lists       [][]string // the machines, split into target lists
+	targets     []TargetExpression // together they select the machines
 	start       time.Time
 
 	mu        sync.Mutex // guards the fields below
 	pending   []string   // machines that have not returned yet
 	replies   map[string]Reply
-	published []bool // for each list, whether a master accepted it
+	published []bool // for each target, whether a master accepted it
 	errs      []error
 }
 
@@ -89,10 +103,10 @@ type minionReturnCollector struct {
 func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	var wg sync.WaitGroup
 	var accepted atomic.Bool
-	// Publish concurrently, so that every list is sent even if little time is left.
-	for i := range rc.lists {
+	// Publish concurrently, so that every target is sent even if little time is left.
+	for i := range rc.targets {
 		wg.Go(func() {
-			if rc.publishToMachineList(c, i) {
+			if rc.publishToTarget(c, i) {
 				accepted.Store(true)
 			}
 		})
@@ -113,11 +127,11 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	}
 }
 
-// publishToMachineList publishes the Salt job to the machines in rc.lists[index], through the master c. It returns true
-// if the master accepted the job, or if the outcome is unknown.
-func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) (accepted bool) {
+// publishToTarget publishes the Salt job to rc.targets[index], through the master c. It returns true if the
+// master accepted the job, or if the outcome is unknown.
+func (rc *minionReturnCollector) publishToTarget(c *masterConnection, index int) (accepted bool) {
 	p := rc.publication
-	p.Target = TargetExpression{Type: "list", Text: rc.lists[index]}
+	p.Target = rc.targets[index]
 	_, err := c.publish(rc.ctx, &p)
 
 	rc.mu.Lock()

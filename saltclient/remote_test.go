@@ -86,7 +86,7 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		if _, err := r.Key(ctx, "m9"); !errors.Is(err, ErrNoKey) {
 			t.Errorf("Key(m9) error = %v, want ErrNoKey", err)
 		}
-		if h, err := r.Health(ctx); err != nil || h != (Health{"3008.5", time.Second, true, 7, "slow"}) {
+		if h, err := r.Health(ctx); err != nil || h != (Health{"3008.5", time.Second, true, 7, "slow", false}) {
 			t.Errorf("Health = %+v, %v, want the master's values unchanged", h, err)
 		}
 		for _, class := range wireErrorClasses {

@@ -23,8 +23,11 @@ const (
 
 // Admit waits for the turn of a wrapper that asks to start. The caller must call done once it has decided the request.
 // If done is nil, the wrapper must instead ask again after the returned delay.
-func (s *Scheduler) Admit(ctx context.Context, ref saltpeter.TargetRef) (done func(), askAgainAfter time.Duration) {
-	l := s.current.Load()
+func (s *Scheduler) Admit(ctx context.Context, req *saltpeter.GrantRequest) (done func(), askAgainAfter time.Duration) {
+	l, ref := s.current.Load(), req.Ref
+	if (l == nil && req.HasReloaded) || (l != nil && l.needsRulingBeforeGrant(req)) {
+		return nil, rulingPollInterval
+	}
 	if l == nil {
 		// A new leader gets all requests that have waited for it, before it has a window.
 		select {

@@ -95,15 +95,16 @@ func (t *silenceTracker) eachTarget(launch *saltpeter.Launch, visit func(*watche
 	}
 }
 
-// targetsWithWrapperContact returns the indexes of the launch's targets whose wrapper has contacted the cluster.
-func (t *silenceTracker) targetsWithWrapperContact(launch *saltpeter.Launch) map[uint32]bool {
-	contacted := make(map[uint32]bool)
+// targetsNeedingNoWrapper returns the indexes of the launch's targets whose wrapper has contacted the cluster, or that
+// await a ruling.
+func (t *silenceTracker) targetsNeedingNoWrapper(launch *saltpeter.Launch) map[uint32]bool {
+	found := make(map[uint32]bool)
 	t.eachTarget(launch, func(target *watchedTarget) {
-		if target.wrapperSeen {
-			contacted[target.ref.Target] = true
+		if target.wrapperSeen || target.wait == awaitsRuling {
+			found[target.ref.Target] = true
 		}
 	})
-	return contacted
+	return found
 }
 
 // moveTargets changes what the selected targets of a launch, which may be nil, wait for. It returns them, or nil. The
@@ -118,15 +119,10 @@ func (p *launchPublisher) moveTargets(
 	now := leader.clock.now()
 	moved := emptyPartOf(launch)
 	leader.silence.eachTarget(launch, func(target *watchedTarget) {
-		if !isSelected(target) {
-			return
+		if target.wait != awaitsRuling && isSelected(target) {
+			target.setWait(to, now)
+			target.addTo(moved)
 		}
-		if target.wait != notWaiting {
-			target.queueTime += now - target.waitingSince
-		}
-		target.wait = to
-		target.waitingSince = now
-		target.addTo(moved)
 	})
 	if len(moved.Targets) == 0 {
 		return nil

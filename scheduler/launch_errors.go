@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // Sometimes a machine is up, but the wrapper that should run the command never connects. The wrapper may not be
@@ -15,13 +16,16 @@ import (
 // fetchLaunchErrors asks the launcher why wrappers have failed to start on reachable machines, and records the reasons.
 // The selectTargets callback returns the targets to check. The callback runs while l.silence is locked.
 func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
+	l.fetchRefusals(ctx, l.silence.onlineMachinesWithoutWrapper(selectTargets))
+}
+
+func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch map[saltpeter.LaunchID][]string) {
 	settings := l.state.View().Settings()
 	source, ok := abilityOf[LaunchErrorSource](l.launcherFor(settings))
 	if !ok {
 		return
 	}
 
-	machinesByLaunch := l.silence.onlineMachinesWithoutWrapper(selectTargets)
 	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -52,7 +56,8 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 		pingedAfterLaunch := receivedLaunch && target.reachedAt <= ping.startedAt
 		hasOtherContact := receivedLaunch && target.machine.lastContact > target.reachedAt // which postpones the ping
 		isUp := hasOtherContact || (pingedAfterLaunch && ping.answered)
-		expectsWrapper := !batch.wrapperless && !target.wrapperSeen && target.failReason == ""
+		expectsWrapper := !batch.wrapperless && !target.wrapperSeen && target.failReason == "" &&
+			target.wait != awaitsRuling
 		if isUp && expectsWrapper {
 			machinesByLaunch[batch.launch] = append(machinesByLaunch[batch.launch], target.machine.name)
 		}
@@ -66,13 +71,20 @@ func (t *silenceTracker) recordLaunchRefusals(
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var declined []*watchedTarget
 	for i := range refusals {
-		outcome := saltpeter.NotStarted
-		if refusals[i].Unmatched {
-			// The machine's own Salt grains or pillar don't match the job.
-			outcome = saltpeter.Unmatched
+		key := launchMachineKey{launch, refusals[i].Machine}
+		switch target := t.byLaunch[key]; {
+		case !refusals[i].Unmatched:
+			t.failTargetLocked(key, saltpeter.NotStarted, refusals[i].Text, now)
+		case target == nil || target.batch.publisher == nil || target.batch.publisher.settler == nil:
+			t.failTargetLocked(key, saltpeter.Unmatched, refusals[i].Text, now)
+		case !target.wrapperSeen:
+			declined = append(declined, target)
 		}
-		t.failTargetLocked(launchMachineKey{launch, refusals[i].Machine}, outcome, refusals[i].Text, now)
+	}
+	if len(declined) > 0 {
+		declined[0].batch.publisher.holdForRulingLocked(declined, optional.Declined)
 	}
 }
 

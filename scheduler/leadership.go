@@ -33,6 +33,7 @@ type leaderTermState struct {
 	prefetcher    *targetPrefetcher
 	// newStandbys queues the machines whose standby wrappers may have become usable.
 	newStandbys *inbox[string]
+	suspects    *inbox[suspectGroup] // the targets that have begun to await a ruling
 
 	// wrapperlessLaunches waits for the goroutines that follow commands without a wrapper. These goroutines may outlive
 	// their run's controller.
@@ -57,6 +58,7 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	l.saltQueue.isOverloaded = l.isSaltQueueOverloaded
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
+	l.suspects = newInbox[suspectGroup]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
 	l.reboots = newRebootDetector(l)
 	l.claimLoop = newTickClaimLoop(l, newTickPlanner())
@@ -80,6 +82,7 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })
 	wg.Go(func() { l.sendLaunchesToNewStandbys(ctx) })
+	wg.Go(func() { l.settleSuspects(ctx) })
 
 	err := l.claimLoop.run(ctx)
 	cancel()

@@ -40,11 +40,16 @@ func (r *runController) matchMachines(
 	isScheduled := run.Tick != 0 // Tick is the scheduled time
 	subset := run.Machines       // empty unless the run is limited to named machines
 	if !isScheduled || len(subset) > 0 {
-		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, subset, needUp)
+		return r.leader.resolveUnprepared(ctx, settings, job, subset, needUp)
 	}
 
 	// Prefer the prefetched list, to avoid waiting for the launcher. That list doesn't tell which machines are up.
 	matched, isCached, launcherDown := r.leader.prefetcher.cachedTargets(settings, job)
+	if isCached && !needUp && r.leader.disputeSettlerFor(job) != nil {
+		matched = r.leader.prefetcher.matchAgain(ctx, settings, job, matched) // a role may have moved since
+		// If all of them may have left, waiting for their successors delays no other machine.
+		isCached = len(matched) == 0 || len(r.leader.findSuspects(job, namesOfMatched(matched))) < len(matched)
+	}
 	if isCached && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
 		return dedupeResolvedMachines(matched, withoutUpCheck), nil
 	}
@@ -60,7 +65,7 @@ func (r *runController) matchMachines(
 
 	// Ask the launcher. After a temporary failure, try the last run's machines.
 	var noSubset []string
-	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, noSubset, needUp)
+	matched, err := r.leader.resolveUnprepared(ctx, settings, job, noSubset, needUp)
 	if err == nil || isPermanentError(err) {
 		return matched, err
 	}
@@ -228,3 +233,11 @@ func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []
 
 // isPermanentError reports whether the launcher rejected a request as invalid, so that retrying would not help.
 func isPermanentError(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeInvalid }
+
+func namesOfMatched(machines []saltpeter.ResolvedMachine) []string {
+	names := make([]string, len(machines))
+	for i, m := range machines {
+		names[i] = m.Machine
+	}
+	return names
+}

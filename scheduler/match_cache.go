@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// maxFallbackAge is the maximum age of a fallback list of a job's machines. When the launcher is unavailable, the
 	// scheduler falls back on an older list, such as the machines of the job's last run.
 	maxFallbackAge = time.Hour
+	// freshMatchWait is how long a run waits for a new match, before it uses the cached list.
+	freshMatchWait = 400 * time.Millisecond
 )
 
 // cachedMatch is the result of one successful query.
@@ -42,6 +45,7 @@ type targetMatchCacheEntry struct {
 	queries      int       // in progress
 	failed       bool      // whether the last query failed with a temporary error
 	failingSince time.Time // when queries began to fail; zero unless failed is true
+	isSlow       bool      // whether the last query took longer than freshMatchWait, including its queue
 
 	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
 	// question to each machine. They are used only for expressions that depend on that data.
@@ -112,13 +116,68 @@ func (p *targetPrefetcher) resolveTargets(
 	// Answer from the cache if it is fresh enough.
 	p.mu.Lock()
 	entry := p.entryLocked(task.expression)
-	now := time.Now()
 	list := entry.byMembers[task.prefetchKey]
-	if list.isValidForSettings(settings) && now.Sub(list.resolvedAt)+untilDue <= matchRefreshAge {
+	if list.isValidForSettings(settings) && time.Since(list.resolvedAt)+untilDue <= matchRefreshAge {
 		defer p.mu.Unlock()
 		entry.storeMatch(task, list)
 		return list.machines, true
 	}
+	p.mu.Unlock()
+	return p.queryLauncher(ctx, task, job)
+}
+
+// matchAgain returns the machines that match the job now, or the cached ones if Salt is slow or failing.
+func (p *targetPrefetcher) matchAgain(
+	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, cached []saltpeter.ResolvedMachine,
+) []saltpeter.ResolvedMachine {
+	p.mu.Lock()
+	entry := p.entryLocked(targetExpressionCacheKey(job))
+	isUseless := entry.isSlow || entry.isLauncherUnresponsive()
+	p.mu.Unlock()
+	if isUseless {
+		return cached
+	}
+
+	wait, cancel := context.WithTimeout(ctx, freshMatchWait)
+	defer cancel()
+	task := &targetPrefetchTask{queuedAt: time.Now(), prefetchKey: p.keyOf(settings, job)}
+	results := p.freshMatches.DoChan(fmt.Sprint(task.prefetchKey), func() (any, error) {
+		select {
+		case p.semaphore <- struct{}{}:
+			defer func() { <-p.semaphore }()
+		case <-wait.Done():
+			return nil, wait.Err()
+		}
+		if matched, ok := p.queryLauncher(ctx, task, job); ok {
+			return matched, nil
+		}
+		return nil, nil
+	})
+	select {
+	case result := <-results:
+		if matched, ok := result.Val.([]saltpeter.ResolvedMachine); ok {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			entry.byJob[job.Name] = entry.byMembers[task.prefetchKey]
+			return matched
+		}
+	case <-wait.Done():
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry.isSlow = true
+	return cached
+}
+
+// queryLauncher asks the launcher for the job's machines, and caches them. ok is false if that fails.
+func (p *targetPrefetcher) queryLauncher(
+	ctx context.Context, task *targetPrefetchTask, job *saltpeter.Job,
+) (matched []saltpeter.ResolvedMachine, ok bool) {
+	settings := p.leader.state.View().Settings()
+	p.mu.Lock()
+	entry := p.entryLocked(task.expression)
+	now := time.Now()
 	if entry.queries == 0 {
 		entry.lastQueryAt = now
 	}
@@ -134,6 +193,7 @@ func (p *targetPrefetcher) resolveTargets(
 	defer p.mu.Unlock()
 	entry.queries--
 	entry.lastQueryAt = time.Now()
+	entry.isSlow = time.Since(task.queuedAt) > freshMatchWait
 	entry.failed = err != nil && !isPermanentError(err)
 	switch {
 	case !entry.failed:

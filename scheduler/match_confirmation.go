@@ -113,10 +113,7 @@ func (p *targetPrefetcher) recordRecentStarts(
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) {
-	var machines []string
-	for _, m := range matched {
-		machines = append(machines, m.Machine)
-	}
+	machines := namesOfMatched(matched)
 	p.mu.Lock()
 	entry := p.entryLocked(targetExpressionCacheKey(job))
 	asksAll := time.Since(entry.askedAllAt) > grainsConfirmationInterval

@@ -139,7 +139,7 @@ func (f *busyFleet) awaitTurn(ref saltpeter.TargetRef) (done func()) {
 		time.Sleep(delay)
 		f.count(0, 1)
 		f.sched.Contact(ref)
-		done, delay = f.sched.Admit(context.Background(), ref)
+		done, delay = f.sched.Admit(context.Background(), &saltpeter.GrantRequest{Ref: ref})
 	}
 	if !f.hasStandbys {
 		f.count(1, 0)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -41,6 +43,8 @@ type targetPrefetcher struct {
 	unconfirmed *inbox[*saltpeter.Job] // jobs whose launches need confirmations
 	semaphore   chan struct{}          // enforces maxConcurrentPrefetches
 	hadRuns     bool                   // some job had run before this term
+
+	freshMatches singleflight.Group // by prefetchKey
 
 	mu          sync.Mutex                        // guards the fields below
 	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
@@ -113,6 +117,7 @@ type targetPrefetchTask struct {
 	prefetchKey
 	jobNames []string
 	due      time.Time // when the first of the jobs is due
+	queuedAt time.Time // when the task began to wait for its turn to match
 	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
 	// for jobs that can't use standby wrappers.
 	jobs map[string]*saltpeter.Job
@@ -171,6 +176,7 @@ const withStandbyStarts, withoutStandbyStarts = true, false
 func (p *targetPrefetcher) runTask(
 	ctx context.Context, wg *sync.WaitGroup, task *targetPrefetchTask, startsStandbys bool,
 ) {
+	task.queuedAt = time.Now()
 	select {
 	case p.semaphore <- struct{}{}:
 	case <-ctx.Done():
@@ -178,10 +184,15 @@ func (p *targetPrefetcher) runTask(
 	}
 
 	// The jobs share their target expression, so any of them can be used to find the machines.
-	matched, ok := p.resolveTargets(ctx, task, slices.Collect(maps.Values(task.jobs))[0])
+	anyJob := slices.Collect(maps.Values(task.jobs))[0]
+	matched, ok := p.resolveTargets(ctx, task, anyJob)
 	<-p.semaphore // the rest mostly waits for machines
 	if !ok {
 		return
+	}
+	if settler := p.leader.disputeSettlerFor(anyJob); settler != nil {
+		taskCopy := *task
+		wg.Go(func() { p.settleAhead(ctx, settler, taskCopy, anyJob) })
 	}
 
 	for wrapperPath, job := range task.jobs {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -23,7 +24,8 @@ type launchPublisher struct {
 	launch     *saltpeter.Launch
 	job        *saltpeter.Job
 	batch      *watchedLaunchBatch
-	cancel     context.CancelFunc // nil until start is called
+	settler    optional.DisputeSettler // nil if the job can have no disputes
+	cancel     context.CancelFunc      // nil until start is called
 	running    sync.WaitGroup
 
 	held           *inbox[*saltpeter.Launch] // the machines that await Salt
@@ -52,10 +54,18 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	if p.isTakenOver { // some commands may be running already
 		launch = p.keepTargetsAwaitingWrapper(launch)
 	}
-	withStandby, rest := p.splitByStandby(ctx, launch)
-	p.queueForStandbys(ctx, &p.running, withStandby)
-	p.holdForSalt(rest)
+	if p.settler != nil {
+		p.running.Go(func() { p.watchForDeclines(ctx) })
+	}
+	p.queuePart(ctx, &p.running, launch)
 	p.publishHeldMachines(ctx)
+}
+
+// queuePart queues a part of the launch, which may be nil, for its standby wrappers or else for the launcher.
+func (p *launchPublisher) queuePart(ctx context.Context, wg *sync.WaitGroup, part *saltpeter.Launch) {
+	withStandby, rest := p.splitByStandby(ctx, part)
+	p.queueForStandbys(ctx, wg, withStandby)
+	p.holdForSalt(rest)
 }
 
 // resendDelayFactors sets how long the leader waits for wrappers to connect before it sends a launch request again.
@@ -214,10 +224,10 @@ func publishTimeout(settings *saltpeter.Settings) time.Duration { return setting
 // returns nil if there are no such targets. The copy keeps the launch's ID.
 func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *saltpeter.Launch {
 	view := p.controller.leader.state.View()
-	contacted := p.controller.leader.silence.targetsWithWrapperContact(launch)
+	needsNone := p.controller.leader.silence.targetsNeedingNoWrapper(launch)
 	remaining := filterLaunch(launch, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
-		return ok && !contacted[target] && t.State == saltpeter.Launched
+		return ok && !needsNone[target] && t.State == saltpeter.Launched
 	})
 	if len(remaining.Targets) == 0 {
 		return nil

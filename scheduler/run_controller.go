@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -44,6 +45,8 @@ type runController struct {
 	// ends queues target outcomes for the controller to propose. Its wake channel is also used to wake the controller
 	// when the run changes.
 	ends *inbox[saltpeter.TargetEnd]
+	// hasHadSuspect is true once one of the run's machines has needed a ruling; see disputes.go.
+	hasHadSuspect atomic.Bool
 
 	errorDelay        time.Duration         // current backoff after a failed step
 	resolveFailures   int                   // consecutive failures to resolve the targets
@@ -108,8 +111,7 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	if !ok {
 		return stepIdle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
 	}
-	deadline, lateReason := view.StartBy(r.num)
-	tooLateToStart := deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline
+	tooLateToStart, lateReason := r.isTooLateToStart(view)
 
 	// A claimed run has no targets yet. It gets them unless it is queued behind an earlier run.
 	if run.State == saltpeter.RunClaimed {
@@ -130,6 +132,9 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		for _, batch := range r.batches {
 			r.recordSplayDeadlines(batch, job)
 		}
+		if r.findSuspectsOfInheritedRun(ctx, run, job) {
+			return stepAgain, nil
+		}
 	}
 
 	if job.Reboot != nil && r.stopReboots == nil {
@@ -146,6 +151,11 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	}
 
 	return r.advanceBatches(ctx, view, run, job)
+}
+
+func (r *runController) isTooLateToStart(view View) (isLate bool, reason string) {
+	deadline, reason := view.StartBy(r.num)
+	return deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline, reason
 }
 
 // advanceBatches moves a run through its batches of machines. It makes sure that the current batch gets started, and

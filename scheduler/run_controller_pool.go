@@ -103,12 +103,16 @@ func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 // queueTargetOutcomes hands the final outcomes of targets to their run's controller, which proposes them to the Raft
 // log. It does nothing if the run has no controller.
 func (p *runControllerPool) queueTargetOutcomes(run uint64, outcomes []saltpeter.TargetEnd) {
-	p.mu.Lock()
-	controller := p.controllers[run]
-	p.mu.Unlock()
-	if controller != nil {
+	if controller := p.find(run); controller != nil {
 		controller.ends.add(outcomes)
 	}
+}
+
+// find returns nil if the run has no controller.
+func (p *runControllerPool) find(run uint64) *runController {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.controllers[run]
 }
 
 func (p *runControllerPool) controllerCount() int {

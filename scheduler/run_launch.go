@@ -76,9 +76,10 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 
 	r.publisher.stop()
 	r.publisher = &launchPublisher{
-		controller: r, launch: launch, job: job, batch: batch,
+		controller: r, launch: launch, job: job, batch: batch, settler: r.leader.disputeSettlerFor(job),
 		held: newInbox[*saltpeter.Launch](), isTakenOver: isTakenOver,
 	}
+	r.publisher.holdSuspects()
 	r.leader.silence.setPublisher(batch, r.publisher)
 	r.publisher.start(ctx)
 }

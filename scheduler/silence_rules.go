@@ -55,7 +55,7 @@ func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	// Don't wait if the machine is known to have started no wrapper. failState is the final state for that case.
-	if target.failReason != "" && !target.wrapperSeen {
+	if target.failReason != "" && (!target.wrapperSeen || target.wait == awaitsRuling) {
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 
@@ -135,6 +135,9 @@ func decideMissingWrapperAction(
 	default:
 		text := fmt.Sprintf("%s did not respond: no answer to ping within %s, no sign of any kind for %s",
 			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout)
+		if target.lastRuling.Text != "" {
+			text += "; " + target.lastRuling.Text
+		}
 		return newEndTargetAction(target, saltpeter.Launched, saltpeter.Unreachable, now, text)
 	}
 }

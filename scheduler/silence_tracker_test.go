@@ -254,7 +254,7 @@ func TestTrackWrapperlessLaunchChangesBatchUnderLock(t *testing.T) {
 	cancel() // no polling is needed
 	tracker.mu.Lock()
 	leader.wrapperlessLaunches.Go(func() {
-		controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{})
+		controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}, nil)
 	})
 	waitUntilBlockedOnMutex("trackWrapperlessLaunch")
 	changedEarly := b.wrapperless

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 )
 
 // These types hold what the silenceTracker knows about targets, machines and batches. The tracker's lock guards them.
@@ -19,6 +20,7 @@ const (
 	notWaiting launchWait = iota
 	awaitsStandbyTurn
 	awaitsSaltTurn
+	awaitsRuling // only a ruling ends this wait; see disputes.go
 )
 
 // watchedTarget holds the liveness information for one launched target (a machine in a job run).
@@ -38,6 +40,12 @@ type watchedTarget struct {
 	isPublished bool
 	// hasTriedStandby is true once a standby wrapper was requested in place of that.
 	hasTriedStandby bool
+	// declines counts how often the minion has declined the launch, because its own data doesn't match.
+	declines int
+	// isRechecked is true once the wrapper's request to start has led to a new ruling.
+	isRechecked bool
+	// lastRuling has allowed the start. It is zero unless the machine was a suspect.
+	lastRuling optional.Ruling
 	// firstRequestAt is when the wrapper first asked to start without having a place in the launch window, or 0.
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.
@@ -75,6 +83,14 @@ func (w *watchedTarget) addTo(part *saltpeter.Launch) {
 	part.Targets = append(part.Targets, w.ref.Target)
 }
 
+func (w *watchedTarget) setWait(wait launchWait, now time.Duration) {
+	if w.wait != notWaiting {
+		w.queueTime += now - w.waitingSince
+	}
+	w.wait = wait
+	w.waitingSince = now
+}
+
 // recordContact records a sign of life for the target and its machine. It does nothing if w is nil, which stands for a
 // target that is not watched.
 func (w *watchedTarget) recordContact(now time.Duration) {
@@ -83,7 +99,9 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 	}
 	w.lastContact = max(w.lastContact, now)
 	w.wrapperSeen = true
-	w.wait = notWaiting
+	if w.wait != awaitsRuling {
+		w.wait = notWaiting
+	}
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 

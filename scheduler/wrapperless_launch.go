@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -56,12 +57,18 @@ type wrapperlessLaunch struct {
 	proposedAt time.Time
 	// startedAt is the time on the activeTimeClock when tracking began.
 	startedAt time.Duration
+	// rulings holds the rulings on the suspects, from before the launch.
+	rulings       map[string]optional.Ruling
+	settling      sync.WaitGroup // the goroutines of settleDeclines
+	hasHadSuspect *atomic.Bool   // the run controller's
 
-	mu          sync.Mutex      // guards unpublished, publishedAt and publishDelays
+	mu          sync.Mutex      // guards unpublished, publishedAt, publishDelays and declined
 	unpublished map[string]bool // machines that have not received the command yet
 	publishedAt time.Duration   // when a machine last received the command; initially the start of tracking
 	// publishDelays holds, for each machine, how long retries have delayed sending the command.
 	publishDelays map[string]time.Duration
+	// declined holds the ruling on each machine whose own data doesn't match, or nil until there is one.
+	declined map[string]*optional.Ruling
 
 	// Only the goroutine that runs pollResults uses the following fields.
 	kills        map[string]*killAttemptState // keyed by machine
@@ -98,6 +105,10 @@ func (r *runController) launchWithoutWrappers(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
 	r.locateNextBatch(ctx, run, job)
+	rulings := r.settleWaitingTargets(ctx, job)
+	if isLate, _ := r.isTooLateToStart(r.leader.state.View()); isLate {
+		return stepAgain, nil
+	}
 
 	// There is no wrapper to ask for permission to start, so the launch's log entry serves as that permission.
 	// ExecuteBatch only commits the entry, and sends nothing to the machines.
@@ -114,7 +125,7 @@ func (r *runController) launchWithoutWrappers(
 	case launch == nil: // no machines are left to launch
 		return r.nextStepAfterEmptyLaunch(run), nil
 	}
-	r.trackWrapperlessLaunch(ctx, launch, job, proposedAt)
+	r.trackWrapperlessLaunch(ctx, launch, job, proposedAt, rulings)
 	return stepAgain, nil
 }
 
@@ -141,7 +152,7 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 	}
 	if len(launch.Targets) > 0 {
 		var proposedAt time.Time // zero, because an earlier leader proposed the launch
-		r.trackWrapperlessLaunch(ctx, launch, job, proposedAt)
+		r.trackWrapperlessLaunch(ctx, launch, job, proposedAt, nil)
 	}
 }
 
@@ -149,12 +160,14 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 // launch, or zero if an earlier leader did.
 func (r *runController) trackWrapperlessLaunch(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, proposedAt time.Time,
+	rulings map[string]optional.Ruling,
 ) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.markBatchWrapperless(batch)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
 
 	tracked := &wrapperlessLaunch{
+		hasHadSuspect: &r.hasHadSuspect,
 		leader:        r.leader,
 		launch:        launch,
 		job:           job,
@@ -163,6 +176,8 @@ func (r *runController) trackWrapperlessLaunch(
 		proposedAt:    proposedAt,
 		startedAt:     r.leader.clock.now(),
 		publishedAt:   r.leader.clock.now(),
+		rulings:       rulings,
+		declined:      make(map[string]*optional.Ruling),
 		unpublished:   make(map[string]bool),
 		kills:         make(map[string]*killAttemptState),
 		nextAssumeAt:  make(map[string]time.Duration),
@@ -181,15 +196,16 @@ func (w *wrapperlessLaunch) proposedByThisLeader() bool { return !w.proposedAt.I
 // run sends the command to the machines, and polls them until no more results are expected. If an earlier leader
 // launched the command, this method only polls.
 func (w *wrapperlessLaunch) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
+	defer w.settling.Wait()
+	untilResults, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel() // runs before wg.Wait
 
 	if w.proposedByThisLeader() {
-		wg.Go(func() { w.executeWithRetry(ctx) })
+		wg.Go(func() { w.executeWithRetry(untilResults) })
 	}
-	wg.Go(func() { w.pollRunningMachines(ctx) })
+	wg.Go(func() { w.pollRunningMachines(untilResults) })
 	w.pollResults(ctx)
 }
 

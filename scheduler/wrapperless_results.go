@@ -85,6 +85,7 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 		return // the next poll tries again
 	}
 
+	results = w.settleDeclines(ctx, results)
 	byMachine := make(map[string]*saltpeter.WrapperlessResult, len(results))
 	for i := range results {
 		byMachine[results[i].Machine] = &results[i]

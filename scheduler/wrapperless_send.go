@@ -23,6 +23,7 @@ const maxLeadershipProofAge = 2 * time.Second
 // executeWithRetry executes the command on the launch's machines. It tries a machine again only if the command
 // definitely did not reach that machine. It gives up when the StartWindow timeout expires.
 func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
+	w.endRuledOutTargets(ctx)
 	lastProposedAt := w.proposedAt // w.proposedAt remains the time of the first proposal
 	for attempt := 1; ; attempt++ {
 		err := w.executeOnce(ctx, lastProposedAt)

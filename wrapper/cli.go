@@ -226,10 +226,8 @@ func runDetachedWrapper(
 	executor := spawn.NewLocalExecutor(ctx, launchName, opts.State, opts.readyFD != 0, minion, log)
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
-	var minionReloaded <-chan struct{}
 	if isStandby := opts.Waits; isStandby {
 		handover = newStandbyProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
-		minionReloaded = watchMinionReloads(ctx, os.Getenv(wire.MinionEventsEnv))
 	}
 	// Cache addresses on disk, so that a DNS outage doesn't delay the start. nil selects the system's resolver.
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
@@ -246,7 +244,7 @@ func runDetachedWrapper(
 		Succession: handover,
 		Minion:     newMinionTracker(opts),
 
-		minionReloaded: minionReloaded,
+		MinionReloaded: watchMinionReloads(ctx, os.Getenv(wire.MinionEventsEnv)),
 		startedRuns:    runfiles.StartedRuns(filepath.Join(opts.State, "started")),
 	}
 	if wrapDeps != nil {

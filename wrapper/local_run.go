@@ -297,7 +297,9 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	run.requestPending = true
 	run.lastRequestAt = s.now
 	requestNum := uint32(len(run.requestTimes))
-	request := s.messageWithRunIdentity(attached, wire.Message{Type: wire.TypeStart, Ask: requestNum})
+	request := s.messageWithRunIdentity(attached, wire.Message{
+		Type: wire.TypeStart, Ask: requestNum, HasReloaded: s.hasMinionReloaded && run.assignment.AfterMS > 0,
+	})
 	s.current.enqueueRequest(request, s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }

@@ -15,8 +15,10 @@ import (
 // Only the Salt minion knows whether it is in blackout, and launches that go to a standby wrapper bypass it. A blackout
 // begins when the minion reloads its grains or its pillar. So a standby wrapper watches the minion's events, and stops
 // accepting launches at each reload. Its replacement is started through the minion, which refuses during a blackout.
+//
+// A wrapper that waits for its splay reports a reload when it asks to start, so that the targets are checked again.
 
-// minionRedialInterval is how often a standby wrapper checks whether its stopped minion is back.
+// minionRedialInterval is how often a wrapper checks whether its stopped minion is back.
 const minionRedialInterval = 2 * time.Second
 
 // watchMinionReloads returns a channel that receives a value when the minion reloads its grains or pillar, or starts

@@ -58,7 +58,7 @@ func TestStandbyExitsAfterMinionReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := newStandbyFixture(t, 1, printThenExit("", 0, 0))
 		reloaded := make(chan struct{})
-		f.deps.minionReloaded = reloaded
+		f.deps.MinionReloaded = reloaded
 		f.withLock(func() { f.node("a").stay = true })
 		f.start(t)
 		time.Sleep(time.Minute)

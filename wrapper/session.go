@@ -67,10 +67,10 @@ type Dependencies struct {
 	// Minion tracks the name of the Salt minion that started the wrapper. It is nil if there is no minion, or it is
 	// unknown.
 	Minion MinionTracker
+	// MinionReloaded receives a value when the minion has reloaded its data. It may be nil.
+	MinionReloaded <-chan struct{}
 
-	// minionReloaded receives a value when the minion of a standby wrapper has reloaded its data. It may be nil.
-	minionReloaded <-chan struct{}
-	startedRuns    runfiles.StartedRuns // may be empty
+	startedRuns runfiles.StartedRuns // may be empty
 }
 
 // HostInfo describes the wrapper and its host to the gateway.
@@ -103,6 +103,8 @@ type Session struct {
 	// helloRejected reports that a gateway has rejected the wrapper's opening hello message for good. A run may still
 	// have been granted permission to start before that.
 	helloRejected bool
+	// hasMinionReloaded means that the minion may be in blackout now, or have another role (see minion_events.go).
+	hasMinionReloaded bool
 
 	current, candidate *gatewayLink // the connection in use, and one that may replace it
 	dialing            bool
@@ -202,8 +204,8 @@ func (s *Session) Run(ctx context.Context) error {
 			handle = func() { s.onOutputChunk(c) }
 		case sig := <-s.deps.Stop:
 			handle = func() { s.onStopSignal(sig) }
-		case <-s.deps.minionReloaded:
-			s.standby.minionReloaded = true
+		case <-s.deps.MinionReloaded:
+			s.hasMinionReloaded = true
 		}
 
 		s.now = time.Now()

@@ -51,7 +51,6 @@ type standbyState struct {
 	idleSince        time.Time     // when the last launch or renewal arrived, or else when the session started
 	stayUntil        time.Time     // a node has asked the wrapper not to exit before this time
 	isAskedToStay    bool          // the latest heartbeat asked for that, because no master could start another wrapper
-	minionReloaded   bool          // the minion may be in blackout now (see minion_events.go)
 	runCount         int           // runs accepted so far
 	binaryCheckedAt  time.Time
 	orphansCheckedAt time.Time
@@ -208,7 +207,7 @@ func (s *Session) doDueStandbyWork(ctx context.Context) {
 	switch {
 	case s.stopRequested, s.helloRejected:
 		s.stopAcceptingLaunches("stop requested, or rejected by the gateway")
-	case standby.minionReloaded && !standby.isAskedToStay:
+	case s.hasMinionReloaded && !standby.isAskedToStay:
 		s.stopAcceptingLaunches("the minion has reloaded its grains or pillar")
 	case !s.now.Before(idleDeadline):
 		s.stopAcceptingLaunches("nothing was launched for a while")

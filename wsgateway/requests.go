@@ -185,6 +185,8 @@ func (s *session) requestStartGrant(
 		Ref:   target.ref,
 		Nonce: wrapper.nonce,
 		Ask:   msg.Ask,
+
+		HasReloaded: msg.HasReloaded,
 	})
 	if err == nil && resp.Granted && resp.Spec == nil {
 		err = errGrantWithoutSpec

@@ -42,6 +42,8 @@ type Watcher struct {
 	Term  uint64 // the Raft term in which this node leads
 	// IsRunning reports whether a target's machine has confirmed to this leader that its command still runs.
 	IsRunning func(saltpeter.TargetRef) bool
+	// HasHadSuspect reports whether a run has had to wait because Salt might disagree about one of its machines.
+	HasHadSuspect func(run uint64) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
 	// Salt returns the reason why no machine can be reached, or "" if some can.

@@ -36,6 +36,7 @@ func newLeaderRig(t *testing.T, others ...*saltpeter.Job) *leaderRig {
 	stop()
 
 	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
+	r.HasHadSuspect = func(uint64) bool { return false }
 	r.RefusesOutput = r.isDiskFull.Load
 	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
 		host := health.HostReport{DiskFree: 50, DiskAll: 100}

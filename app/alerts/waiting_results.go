@@ -18,6 +18,8 @@ import (
 const (
 	// resultsWait is how long wrappers may take to deliver the results that had to wait for the cluster.
 	resultsWait = 35 * time.Second
+	// disputeWait is how long a run may take without hanging, if Salt had to be asked about one of its machines.
+	disputeWait = 2 * time.Minute
 	// inheritedCheckInterval is how often a new leader checks the runs of former leaders.
 	inheritedCheckInterval = time.Second
 )
@@ -61,6 +63,10 @@ func (w *Watcher) findOverdueRuns(view *fsm.View) *fsm.MarkLate {
 		return nil
 	}
 
+	command.Hanging = slices.DeleteFunc(command.Hanging, func(num uint64) bool {
+		run, _ := view.Run(num)
+		return w.Wall().Sub(time.UnixMilli(run.ClaimedMillis)) < disputeWait && w.HasHadSuspect(num)
+	})
 	for _, num := range slices.Concat(command.Runs, command.Hanging) {
 		run, _ := view.Run(num)
 		if status, ok := view.Job(run.Job); ok && isDiskFull {

@@ -16,9 +16,8 @@ import (
 // maxConcurrentMatches limits how many jobs the doctor matches at once. Runs need salt-api's runners too.
 const maxConcurrentMatches = 2
 
-// checkJobTargets warns of those of the machines that have left a job although their minions still match. Without
-// machines, it checks all, and also warns of those that stay in a job without usable data. A named machine's
-// own checks report that.
+// checkJobTargets warns of those of the machines about which Salt disagreed at a job's last start. Without machines, it
+// checks all, and also warns of those that stay in a job without usable data. A named machine's own checks report that.
 func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []string) {
 	const hint = "fix any pillar errors, then run: salt MINION saltutil.refresh_pillar"
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
@@ -47,9 +46,9 @@ func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []st
 	for i, matched := range results {
 		isUnwanted := func(id string) bool { return len(machines) > 0 && !slices.Contains(machines, id) }
 		if disputed := slices.DeleteFunc(matched.Disputed, isUnwanted); len(disputed) > 0 {
-			f.addProblem(api.LevelWarn, "targets", hint,
-				"the masters no longer match %s for job %s, but the minion does",
-				formatTruncatedList(disputed), jobs[keys[i]].Name)
+			job := jobs[keys[i]].Name
+			f.addProblem(api.LevelWarn, "targets", "see: spctl jobs targets "+job,
+				"at its last check, Salt disagreed on whether job %s runs on %s", job, formatTruncatedList(disputed))
 		}
 		for _, m := range matched.Machines {
 			if m.Known && m.LacksData {

@@ -10,13 +10,12 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
 // db07 and db19 were in the job's first run. db19 has changed since.
 func TestDoctorComparesMinionsWithMasters(t *testing.T) {
-	wrongCache := func(m *salttest.Minion) { m.CompilePillar("n-a", salttest.Data{}) }
-	const disputed = "warn targets: the masters no longer match db19 for job backup, but the minion does"
 	const lost = "warn data: a master lacks usable data on db19"
 	tests := []struct {
 		name      string
@@ -28,8 +27,6 @@ func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 		{"new role", func(m *salttest.Minion) { m.Grains = nil }, 1, ""},
 		{"new role and off", func(m *salttest.Minion) { m.Grains, m.Down = nil, true }, 1, ""},
 		{"retired", func(m *salttest.Minion) { m.NoKey = true }, 1, ""},
-		{"wrong cache, before the next run", wrongCache, 0, disputed},
-		{"wrong cache, three runs ago", wrongCache, 3, disputed},
 		{"lost cache", func(m *salttest.Minion) { m.LoseCache("n-a") }, 0, lost},
 	}
 	for _, test := range tests {
@@ -62,6 +59,30 @@ func TestDoctorComparesMinionsWithMasters(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDoctorNamesDisputedMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := apptest.NewStore(t, nil)
+		d, fleet, _ := newDoctor(t, store, []string{"a"}, nil)
+		job := apptest.NewJob("backup")
+		job.TargetType = "pillar"
+		job.Targets = []string{"role:db"}
+		store.Activate(job)
+		fleet.UpdateMinion("db19", func(m *salttest.Minion) {
+			m.CompilePillar("n-a", salttest.Data{Pillar: map[string]string{"role": "db"}})
+			m.Down = true
+		})
+		d.Salt.Client.Settle(t.Context(), job, []string{"db19"}, optional.Declined, func(string, optional.Ruling) {})
+
+		health, err := d.Diagnose(t.Context(), []string{"db19"})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		assertHasPrefixes(t, checkLines(&health, ""),
+			"warn targets: at its last check, Salt disagreed on whether job backup runs on db19")
+	})
 }
 
 // addRun stores a run of the job "backup" that reaches none of its machines, and so ends at once.

@@ -43,7 +43,7 @@ type Options struct {
 	Scheduler Scheduler
 	Launched  func(saltpeter.WrapperInfo) // called whenever a launched wrapper makes contact
 	// Admit is as in package scheduler. If it is nil, no request has to wait.
-	Admit     func(context.Context, saltpeter.TargetRef) (done func(), askAgainAfter time.Duration)
+	Admit     func(context.Context, *saltpeter.GrantRequest) (done func(), askAgainAfter time.Duration)
 	DiskShort func() bool // reports whether disk space is too low to accept output
 }
 
@@ -134,13 +134,14 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		return saltpeter.GrantResponse{}, err
 	}
 	if !decided && l.options.Admit != nil {
-		done, delay := l.options.Admit(ctx, req.Ref)
+		done, delay := l.options.Admit(ctx, &req)
 		if done == nil {
 			return saltpeter.GrantResponse{After: delay}, nil
 		}
 		defer done()
 	}
 	if !decided {
+		req.HasReloaded = false
 		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Ask: req})
 		if err != nil {
 			return saltpeter.GrantResponse{}, err

@@ -85,6 +85,7 @@ type saltLauncher struct{ *saltclient.Masters }
 
 // The scheduler uses these optional interfaces if a launcher has them.
 var (
+	_ optional.DisputeSettler     = saltLauncher{}
 	_ optional.TargetExpander     = saltLauncher{}
 	_ optional.MachineLocator     = saltLauncher{}
 	_ optional.MemberReader       = saltLauncher{}

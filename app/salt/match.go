@@ -3,7 +3,6 @@ package salt
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,8 +12,6 @@ import (
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/departures"
-	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -157,26 +154,13 @@ func (c *Connections) addSaltMatches(ctx context.Context, job *saltpeter.Job, re
 	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
 			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0, LacksData: match.LacksData,
+			Conflict: match.Conflict,
 		})
+		if match.Conflict != "" {
+			result.Disputed = append(result.Disputed, match.Machine)
+		}
 	}
-	result.Disputed = c.Client.FindDisputed(ctx, job, c.findRecentDepartures(job, matches))
 	return nil
-}
-
-// findRecentDepartures returns the machines that the job had in the week before its last run, and that matches lacks.
-func (c *Connections) findRecentDepartures(job *saltpeter.Job, matches []saltclient.MinionMatch) []string {
-	const week = 7 * 24 * time.Hour
-	view := c.opts.State.View()
-	status, _ := view.Job(job.Name)
-	if status.LastRun == nil {
-		return nil
-	}
-	left := departures.InPeriod(view, job, status.LastRun.ClaimedMillis-week.Milliseconds(), 0)
-	missing := sets.Of(slices.Concat(left, c.Client.Members(job).Current))
-	for _, match := range matches {
-		delete(missing, match.Machine)
-	}
-	return slices.Collect(maps.Keys(missing))
 }
 
 func noMasterError(reason string) error {

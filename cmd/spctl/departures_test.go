@@ -61,7 +61,7 @@ func TestTargetsWarnOfMinionThatDisagreesWithMasters(t *testing.T) {
 
 	code, out, _ := runSpctl(t.Context(), n, url, nil, "jobs", "targets", "billing")
 
-	if want := "web-2: left the job because the masters"; code != 0 || !strings.Contains(out, want) {
+	if want := "! db07, at its last check: Salt disagrees"; code != 0 || !strings.Contains(out, want) {
 		t.Errorf("exit code %d, want 0 and %q in:\n%s", code, want, out)
 	}
 }

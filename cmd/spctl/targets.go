@@ -40,13 +40,8 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	warnings := slices.Clone(t.Failed) // errors of Salt masters that could not evaluate the expression
 	for i := range t.Machines {
 		if m := &t.Machines[i]; m.Conflict != "" {
-			warnings = append(warnings, m.Machine+": "+m.Conflict)
+			warnings = append(warnings, m.Machine+", at its last check: "+m.Conflict)
 		}
-	}
-	if len(t.Disputed) > 0 {
-		warnings = append(warnings, c.joinNamesUnlessWide(t.Disputed, maxNamesListed)+
-			": left the job because the masters no longer match it, although its minion does; "+
-			"update both: salt MINION saltutil.refresh_pillar")
 	}
 	if len(t.Unchecked) > 0 {
 		warnings = append(warnings, describeUnchecked(t.Unchecked))

@@ -62,7 +62,7 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 func (f fakeSalt) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
 	matched, err := f.Match(ctx, job.TargetType, job.Targets, ping)
 	if job.TargetType == "grain" {
-		matched.Disputed = []string{"web-2"}
+		matched.Machines[0].Conflict = "Salt disagrees on whether it matches the targets"
 	}
 	return matched, err
 }

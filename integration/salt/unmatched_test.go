@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -57,9 +56,8 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		if target.State != "ok" {
 			t.Errorf("%s on m2 = %+v, want ok", name, target)
 		}
-		target = env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
-		if target.State != "unmatched" || !strings.Contains(target.Text, "own data") {
-			t.Errorf("%s on m1 has the wrong state or lacks the \"own data\" reason: %+v", name, target)
+		if ended := env.waitForRunEnd(run); ended.State != "ok" {
+			t.Errorf("%s = %+v, want ok", name, ended)
 		}
 	}
 	text, err := os.ReadFile(executionLog)
@@ -69,8 +67,6 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 			t.Errorf("%s ran %d times, want 1", name, n)
 		}
 	}
-	// Refresh the cache, as the unmatched target's message advises.
-	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m1", "saltutil.refresh_pillar")
 	env.must(rig.Await(env.ctx, "the masters to know better", func() error {
 		var matched struct {
 			Machines []struct{ Machine string }
@@ -109,7 +105,7 @@ func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
 }
 
 // The new leader has never matched the nodegroup, and can't ask the dead node's master how it defines it. The other
-// master's refusal is in doubt, so the machine stays until both masters refuse it. It returns after a refresh.
+// master's wrong cache is renewed, and so is the first one's when it returns.
 func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	t.Parallel()
 	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
@@ -133,18 +129,8 @@ func TestNodegroupKeepsMachineWithWrongCacheAfterLeaderDies(t *testing.T) {
 	env.waitForState(env.startRun("group"), "m2", "ok")
 	env.waitForState(env.startRun("any"), "m2", "ok")
 
-	// The refusal stays in doubt until the leader's next health check finds the master again.
 	env.must(env.cluster.Nodes[0].Start())
-	for _, job := range []string{"group", "any"} {
-		env.must(rig.Await(env.ctx, "m2 to leave "+job, func() error {
-			if run := env.waitForRunEnd(env.startRun(job)); run.State != "no-targets" {
-				return fmt.Errorf("%s is %s", run.ID, run.State)
-			}
-			return nil
-		}))
-	}
-
-	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "-t", "30", "m2", "saltutil.refresh_pillar", "wait=True")
+	env.waitForMasters()
 
 	env.waitForState(env.startRun("group"), "m2", "ok")
 	env.waitForState(env.startRun("any"), "m2", "ok")

@@ -62,8 +62,9 @@ func (w *world) checkSilence(log []*committedEntry) {
 					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
 					// docs/jobs.md: "A machine that misses this deadline fails, and isn't retried"
 					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
-					// docs/salt.md: "The minion checks the targets again at each start". A refusal needs no wait.
-					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors")
+					// saltclient/DESIGN.md: "Every launch checks the targets again on the minion". That needs no wait.
+					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors") ||
+						isDispute(end.Text)
 					// A lost target has already been silent for long enough.
 					// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"
 					rebooted := end.From == saltpeter.Lost && end.State != end.From

@@ -16,12 +16,18 @@ import (
 const (
 	eventExcluded          = "excluded-by-masters"
 	eventKept              = "kept-without-data"
+	eventRoleMoved         = "role-moved"
 	eventRanWithoutWrapper = "ran-without-wrapper"
 )
 
-// matchLeadTime is how long before a run its targets may be matched. docs/salt.md: "The masters match the targets for
-// each run, up to 30 seconds early". The match itself takes a moment too.
+// matchLeadTime is how long before a run its targets may be matched. docs/salt.md: "a scheduled run uses one that is up
+// to 30 seconds old". The match itself takes a moment too.
 const matchLeadTime = 35 * time.Second
+
+// isDispute reports whether a target's text says that Salt's copies have kept it from starting.
+func isDispute(text string) bool {
+	return strings.HasPrefix(text, "Salt disagrees") || strings.Contains(text, "declined because of its old")
+}
 
 // roleRun is a run of a job that targets a role, on all of the job's machines.
 type roleRun struct {
@@ -29,6 +35,8 @@ type roleRun struct {
 	claimedAt   time.Time
 	matchedAt   time.Time
 	byMachine   map[string]*targetHistory
+
+	picksMachines bool
 }
 
 // has reports whether a machine belongs to the run. An unmatched one doesn't, see docs/states.md: "the machine turned
@@ -52,13 +60,17 @@ func (r *roleRun) roleIn(data *salttest.Data) string {
 // roleCopies holds the values that the copies of a machine's role have had during a period.
 type roleCopies struct {
 	cached, own, masters []string
-	wasDown              bool
+	sources              []string // brokenPillar if they are unclear
+	// compiled is true if a master of the minion has had the role from the sources all along.
+	compiled bool
+	wasDown  bool
 }
 
 func (s *fakeSalt) copiesDuring(r *roleRun, machine string, from, to time.Time) (c roleCopies) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	facts := s.facts[machine]
+	c.compiled = true
 	for i, fact := range facts {
 		if fact.at.After(to) || (i+1 < len(facts) && facts[i+1].at.Before(from)) {
 			continue
@@ -69,6 +81,13 @@ func (s *fakeSalt) copiesDuring(r *roleRun, machine string, from, to time.Time) 
 		for _, data := range fact.own {
 			c.own = append(c.own, r.roleIn(&data))
 		}
+		if fact.isUnclear {
+			fact.role = brokenPillar
+		}
+		c.sources = append(c.sources, fact.role)
+		c.compiled = c.compiled && slices.ContainsFunc(fact.masters, func(master string) bool {
+			return r.roleIn(fact.cached[master]) == fact.role
+		})
 		c.masters = append(c.masters, strings.Join(fact.masters, " "))
 		c.wasDown = c.wasDown || fact.isDown
 	}
@@ -100,6 +119,7 @@ func (w *world) roleRunsByJob(view *fsm.View) map[string][]*roleRun {
 			runs = append(runs, &roleRun{
 				id: run.ID, targets: strings.Join(job.Targets, " "), byMachine: map[string]*targetHistory{},
 				claimedAt: time.UnixMilli(run.ClaimedMillis), matchedAt: target.changes[0].at,
+				picksMachines: job.NumberOfTargets > 0,
 			})
 		}
 		runs[len(runs)-1].byMachine[target.machine] = target
@@ -124,8 +144,8 @@ func possibleLastRuns(runs []*roleRun, run *roleRun) []*roleRun {
 	return last
 }
 
-// checkTargets compares the machines of each run with what the masters and minions knew.
-func (w *world) checkTargets(view *fsm.View) {
+// executedTargets returns the targets whose commands have really run, with or without a wrapper.
+func (w *world) executedTargets() map[targetKey]bool {
 	hasRun := map[targetKey]bool{}
 	for key := range w.executionsByTarget() {
 		hasRun[key] = true
@@ -135,7 +155,12 @@ func (w *world) checkTargets(view *fsm.View) {
 		hasRun[targetKey{c.run, c.machine}] = true
 	}
 	w.salt.mu.Unlock()
+	return hasRun
+}
 
+// checkTargets compares the machines of each run with what the masters and minions knew, and with their sources.
+func (w *world) checkTargets(view *fsm.View) {
+	hasRun := w.executedTargets()
 	for _, runs := range w.roleRunsByJob(view) {
 		for _, run := range runs {
 			last := possibleLastRuns(runs, run)
@@ -146,6 +171,7 @@ func (w *world) checkTargets(view *fsm.View) {
 				if !slices.ContainsFunc(last, differs) {
 					w.checkFormerMember(last[0], run, machine)
 				}
+				w.checkHolder(run, machine, hasRun[targetKey{run.id, machine}])
 				if run.byMachine[machine] != nil {
 					w.checkResultOfMember(run, run.byMachine[machine], hasRun[targetKey{run.id, machine}])
 				}
@@ -155,7 +181,7 @@ func (w *world) checkTargets(view *fsm.View) {
 }
 
 // mayMatchNoMachine reports whether each machine's role had changed, or was lost or broken, when the run was matched.
-// docs/salt.md: "a master with usable data refuses it"
+// saltclient/DESIGN.md: "a master with usable data refuses it"
 func (w *world) mayMatchNoMachine(view *fsm.View, run *saltpeter.Run) bool {
 	job, _ := view.Definition(run.Digest)
 	role := &roleRun{targets: strings.Join(job.Targets, " ")}
@@ -179,8 +205,8 @@ func (w *world) mayMatchNoMachine(view *fsm.View, run *saltpeter.Run) bool {
 func (w *world) checkExcludedMachine(run *roleRun, machine string, wasMember bool) {
 	from := run.matchedAt.Add(-matchLeadTime)
 	copies := w.salt.copiesDuring(run, machine, from, run.matchedAt)
-	// docs/salt.md: "A refusal is in doubt if the machine was in the last run, and either a master is down or the
-	// master through which the minion answers lacks its data."
+	// saltclient/DESIGN.md: "A refusal is in doubt if the machine was in the last run, and either a master is down or
+	// the minion's own master lacks its data."
 	isRefused := isAll(copies.cached, otherRole)
 	if !wasMember {
 		now := w.salt.copiesDuring(run, machine, run.matchedAt, run.matchedAt)
@@ -196,11 +222,31 @@ func (w *world) checkExcludedMachine(run *roleRun, machine string, wasMember boo
 	}
 }
 
+// checkHolder checks that a role's holder runs the command or is reported, and that no other machine runs it.
+// docs/salt.md: "A change counts once Salt has compiled it for that machine"
+func (w *world) checkHolder(run *roleRun, machine string, hasRun bool) {
+	from, to := run.claimedAt.Add(-matchLeadTime), run.endOf(machine)
+	copies := w.salt.copiesDuring(run, machine, from, to)
+	role := copies.sources[0]
+	isSteady := isAll(copies.sources, role) && role != brokenPillar && copies.compiled && !copies.wasDown
+	if !isSteady || !w.salt.didAllMastersAnswer(from, to) || w.plan.salt.hasRandomFaults() {
+		return
+	}
+	if role != w.salt.firstRole(machine) {
+		w.history.countEvent(eventRoleMoved)
+	}
+
+	isReported := run.has(machine) || run.picksMachines
+	if (role == otherRole && hasRun) || (role == wantedRole && !isReported) {
+		w.history.failf("targets", "%s has the role %s, and its command for %s ran: %t", machine, role, run.id, hasRun)
+	}
+}
+
 // checkFormerMember checks that a machine that has its role doesn't drop out because a master died or lost its cache.
 func (w *world) checkFormerMember(last, run *roleRun, machine string) {
 	from := last.matchedAt.Add(-matchLeadTime)
 	copies := w.salt.copiesDuring(run, machine, from, run.endOf(machine))
-	// docs/salt.md: "A cache that is wrong but looks healthy keeps a machine out until its pillar is next compiled."
+	// docs/salt.md: "If all those masters refuse the machine, it leaves the job."
 	if slices.Contains(copies.own, otherRole) || slices.Contains(copies.cached, otherRole) {
 		return
 	}
@@ -274,7 +320,7 @@ func (w *world) checkCommandsWithoutWrapper(n *node) {
 				w.history.failf("G4", "%s on %s is %s, but was executed", key.run, key.machine, recorded.State)
 			}
 		case recorded.State == saltpeter.Failed && strings.Contains(readOutput(n, target), "its pillar has errors"):
-			// saltclient/DESIGN.md: "not-started if its pillar has errors (failed without the wrapper)"
+			// saltclient/DESIGN.md: "If its pillar has errors, the machine is not-started (failed without the wrapper)"
 			if command != nil {
 				w.history.failf("G4", "%s on %s was refused, but was executed", key.run, key.machine)
 			}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 	"github.com/syscollective/saltpeter/wrapper"
 )
@@ -121,6 +122,7 @@ type wrapperProcess struct {
 	boot     int // how many times the machine had booted
 	cancel   context.CancelFunc
 	stop     chan os.Signal // nil unless this is a standby wrapper
+	reloaded chan struct{}  // tells of the minion's reloads
 	killed   chan struct{}  // closed when the process is killed
 	killOnce sync.Once
 	exited   atomic.Bool
@@ -180,6 +182,13 @@ func (m *machine) stopStandbyWrappers() {
 	}
 }
 
+// reportReload tells the machine's wrappers that its minion has reloaded its data.
+func (m *machine) reportReload() {
+	for _, p := range m.runningWrappers() {
+		sleep.NotifyNonBlocking(p.reloaded)
+	}
+}
+
 // fakeHandover implements wrapper.Handover, which lets a standby wrapper start its own replacement.
 type fakeHandover struct {
 	m         *machine
@@ -231,6 +240,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	}
 	ctx, cancel := context.WithCancel(w.ctx)
 	p := &wrapperProcess{machine: m, id: int(w.lastWrapperID.Add(1)), cancel: cancel, killed: make(chan struct{})}
+	p.reloaded = make(chan struct{}, 1)
 	if opts.Waits {
 		p.stop = make(chan os.Signal, 1)
 	}
@@ -247,6 +257,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	session := wrapper.NewSession(opts, wrapper.Dependencies{
 		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
 		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: handover, Stop: p.stop,
+		MinionReloaded: p.reloaded,
 	}, m.hostInfo(p.boot), w.wrapperLogger(m.name, p.id))
 	w.wg.Go(func() {
 		defer cancel()

@@ -49,6 +49,10 @@ type saltFaults struct {
 
 	// callCost is how long each call of a minion keeps Salt busy. Calls queue, and so delay the masters' answers too.
 	callCost time.Duration
+	// compileTime is how long a renewal's compiles take.
+	compileTime time.Duration
+	// matchTime is how long a master needs for each match.
+	matchTime time.Duration
 
 	usesFailover  bool     // each minion listens to one master at a time
 	omitsUncached bool     // as Salt 3008 does

@@ -26,7 +26,8 @@ var roleTargets = []string{"G@role:db", "I@role:db", "m* and G@role:db", "not I@
 
 // TestSimSalt changes roles and targets, and breaks masters, caches and pillars, while jobs run for a few minutes.
 func TestSimSalt(t *testing.T) {
-	runSeeds(t, newSaltPlan, testenv.Seeds(4, 60), []string{eventExcluded, eventKept, eventRanWithoutWrapper})
+	events := []string{eventExcluded, eventKept, eventRoleMoved, eventRanWithoutWrapper}
+	runSeeds(t, newSaltPlan, testenv.Seeds(4, 60), events)
 }
 
 func newSaltPlan(seed uint64) *plan {
@@ -91,6 +92,9 @@ type minionFact struct {
 	cached  map[string]*salttest.Data // by master; nil if lost
 	own     []salttest.Data           // one for each of its masters
 	isDown  bool
+	role    string // in its sources
+	// isUnclear is true if its sources don't render, or differ between the masters.
+	isUnclear bool
 }
 
 // changeMinion changes a minion, and records the facts that result.
@@ -100,6 +104,8 @@ func (s *fakeSalt) changeMinion(name string, change func(*salttest.Minion)) {
 	s.UpdateMinion(name, func(m *salttest.Minion) {
 		change(m)
 		fact := minionFact{at: time.Now(), masters: m.Masters, cached: map[string]*salttest.Data{}, isDown: m.Down}
+		fact.role = s.roles[name]
+		fact.isUnclear = s.isBroken[name] || s.outdatedMaster != ""
 		for _, master := range s.masters {
 			fact.cached[master.Name()] = nil
 			if data, exists := m.CopyOn(master.Name()); exists {
@@ -114,8 +120,11 @@ func (s *fakeSalt) changeMinion(name string, change func(*salttest.Minion)) {
 }
 
 // sourcesOf returns the data that a master would compile for a machine now. s.mu must be held.
-func (s *fakeSalt) sourcesOf(name string) salttest.Data {
+func (s *fakeSalt) sourcesOf(name, master string) salttest.Data {
 	role := map[string]string{"role": s.roles[name]}
+	if master == s.outdatedMaster {
+		return salttest.Data{Grains: role, Pillar: map[string]string{"role": s.firstRole(name)}}
+	}
 	if s.isBroken[name] {
 		return salttest.Data{Grains: role, Pillar: map[string]string{"_errors": "x"}}
 	}
@@ -126,7 +135,7 @@ func (s *fakeSalt) sourcesOf(name string) salttest.Data {
 func (s *fakeSalt) refresh(name string, m *salttest.Minion) {
 	for _, master := range s.masters {
 		if slices.Contains(m.Masters, master.Name()) && !m.Down && master.isWorking() {
-			m.Refresh(master.Name(), s.sourcesOf(name))
+			m.Refresh(master.Name(), s.sourcesOf(name, master.Name()))
 		}
 	}
 }
@@ -161,9 +170,9 @@ func (s *fakeSalt) injectEvent(ev event, machine *machine) bool {
 			}
 		}
 	case "pillar-broken":
-		s.changeSources(ev, machine, func() { s.isBroken[machine.name] = !s.isBroken[machine.name] })
+		s.changeSources(machine, ev.choice2%2 == 0, func() { s.isBroken[machine.name] = !s.isBroken[machine.name] })
 	case "role":
-		s.changeSources(ev, machine, func() {
+		s.changeSources(machine, ev.choice2%2 == 0, func() {
 			opposite := map[string]string{wantedRole: otherRole, otherRole: wantedRole}
 			s.roles[machine.name] = opposite[s.roles[machine.name]]
 		})
@@ -215,22 +224,22 @@ func (s *fakeSalt) loseCache(master *saltMaster) {
 
 // changeSources changes what a machine's grains and pillar are made from. Then the minion either refreshes them, which
 // ends its standby wrappers, or runs a highstate, which updates only the masters.
-func (s *fakeSalt) changeSources(ev event, machine *machine, change func()) {
-	isHighstate := ev.choice2%2 == 0
+func (s *fakeSalt) changeSources(machine *machine, isHighstate bool, change func()) {
 	s.changeMinion(machine.name, func(m *salttest.Minion) {
 		change()
-		s.w.history.recordFault(ev.kind, "%s: %v, highstate %t", machine.name, s.sourcesOf(machine.name), isHighstate)
+		s.w.history.recordFault("sources", "%s: %s, broken %t, highstate %t",
+			machine.name, s.roles[machine.name], s.isBroken[machine.name], isHighstate)
 		if !isHighstate {
 			s.refresh(machine.name, m)
 			return
 		}
 		for _, master := range s.masters {
 			if slices.Contains(m.Masters, master.Name()) && !m.Down && master.isWorking() {
-				m.CompilePillar(master.Name(), s.sourcesOf(machine.name))
+				m.CompilePillar(master.Name(), s.sourcesOf(machine.name, master.Name()))
 			}
 		}
 	})
 	if !isHighstate {
-		machine.stopStandbyWrappers()
+		machine.reportReload()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -29,6 +30,9 @@ type fakeSalt struct {
 	commands []*saltCommand          // of jobs without a wrapper
 	calls    int                     // that minions have got
 	idleAt   time.Time               // when Salt will have handled them
+
+	outdatedMaster string // its sources have the roles from the beginning
+	renewalSteps   int    // that minions have run
 }
 
 // saltMaster adds delays and the plan's random faults to a fake master. Only its own node can call it.
@@ -49,11 +53,9 @@ func newFakeSalt(w *world) *fakeSalt {
 		s.masters = append(s.masters, n.master)
 	}
 	for i, name := range w.plan.machines {
-		s.roles[name] = wantedRole
-		if slices.Contains(w.plan.salt.withoutRole, name) {
-			s.roles[name] = otherRole
-		}
+		s.roles[name] = s.firstRole(name)
 		s.changeMinion(name, func(m *salttest.Minion) {
+			m.Sources = func(master string) salttest.Data { return s.sourcesOf(name, master) }
 			for _, master := range s.masters {
 				m.Masters = append(m.Masters, master.Name())
 			}
@@ -65,6 +67,13 @@ func newFakeSalt(w *world) *fakeSalt {
 	}
 	s.OnJob(s.receive)
 	return s
+}
+
+func (s *fakeSalt) firstRole(machine string) string {
+	if slices.Contains(s.w.plan.salt.withoutRole, machine) {
+		return otherRole
+	}
+	return wantedRole
 }
 
 // queueCalls adds calls of minions to Salt's queue, and returns the time until all are done.
@@ -128,6 +137,7 @@ func (m *saltMaster) Resolve(ctx context.Context, e saltclient.TargetExpression)
 	if err := m.beginCall(ctx, "resolve", m.node.w.plan.salt.resolveErrRate); err != nil {
 		return saltclient.MatchResult{}, err
 	}
+	sleep.For(ctx, m.node.w.plan.salt.matchTime)
 	return m.FakeMaster.Resolve(ctx, e)
 }
 
@@ -199,6 +209,8 @@ func (s *fakeSalt) receive(job salttest.Job) {
 
 func (s *fakeSalt) runJob(m *machine, job salttest.Job) {
 	switch {
+	case job.RenewalStep != nil:
+		s.runRenewalStep(m, job)
 	case job.Function == "saltutil.find_job":
 		reply := saltclient.Return{Success: true, Stdout: "{}"}
 		if s.findRunningCommand(job) != nil {
@@ -218,6 +230,22 @@ func (s *fakeSalt) runJob(m *machine, job salttest.Job) {
 		}
 		job.Reply(saltclient.Return{Success: true})
 	}
+}
+
+func (s *fakeSalt) runRenewalStep(m *machine, job salttest.Job) {
+	reloads := strings.Contains(fmt.Sprint(job.Kwargs), "refresh_modules")
+	if !reloads && s.w.sleepContext(s.w.ctx, s.w.plan.salt.compileTime) != nil {
+		return
+	}
+	var reply saltclient.Return
+	s.changeMinion(m.name, func(minion *salttest.Minion) {
+		s.renewalSteps++
+		reply = job.RenewalStep(minion)
+	})
+	if reloads {
+		m.reportReload()
+	}
+	job.Reply(reply)
 }
 
 // saltCommand records what a command without a wrapper really did. It is guarded by fakeSalt.mu.

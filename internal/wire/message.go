@@ -173,6 +173,8 @@ type Message struct {
 
 	// Ask numbers the wrapper's "start" requests. A "grant" message repeats the number of the request that it answers.
 	Ask uint32 `json:"ask,omitempty"`
+	// HasReloaded is set in a "start" message if the minion has reloaded its data during the run's start delay.
+	HasReloaded bool `json:"reloaded,omitempty"`
 	// Spec describes the command to run. It is set in a "grant" message.
 	Spec *saltpeter.CommandSpec `json:"spec,omitempty"`
 	// Kill is set in a "grant" message if the run has already been killed. The wrapper must not start the command.

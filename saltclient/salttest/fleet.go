@@ -44,6 +44,8 @@ type Minion struct {
 	CachedOn map[string]Data
 	// PillarFrom holds the pillars that differ from Pillar, by master. A minion keeps one for each of its masters.
 	PillarFrom map[string]map[string]string
+	// Sources returns the data that the minion would load through a master now. The default is Grains and Pillar.
+	Sources func(master string) Data
 
 	key        []byte
 	recentJobs []string // job IDs, oldest first
@@ -208,6 +210,8 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		ret, matched := f.checkMinionSideMatch(id, master, p)
 		if p.Function == "match.compound" && f.runJob == nil {
 			ret.Stdout = f.printedAnswer(id, master, p)
+		} else if step := f.findRenewalStep(master, p); step != nil && f.runJob == nil {
+			ret = step(m)
 		} else if matched {
 			f.executions[p.ID][id]++
 			if f.runJob != nil {

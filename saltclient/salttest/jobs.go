@@ -17,6 +17,8 @@ type Job struct {
 	Minion string
 	// Wrappers lists the wrappers that the job's command starts on this minion.
 	Wrappers []WrapperStart
+	// RenewalStep is nil, unless the job changes the minion's copies. Call it through [Fleet.UpdateMinion].
+	RenewalStep func(*Minion) saltclient.Return
 	// Reply sends the job's result to the master. Don't call it from the function given to [Fleet.OnJob].
 	Reply func(saltclient.Return)
 }
@@ -65,7 +67,7 @@ func (f *Fleet) newJob(id, master string, p *saltclient.Publication) Job {
 		defer f.mu.Unlock()
 		f.sendReturn(id, master, p.ID, ret)
 	}
-	return Job{Publication: p, Minion: id, Wrappers: wrappers, Reply: reply}
+	return Job{Publication: p, Minion: id, Wrappers: wrappers, RenewalStep: f.findRenewalStep(master, p), Reply: reply}
 }
 
 // printedAnswer returns the output of a job that asks whether the minion matches, or else "".

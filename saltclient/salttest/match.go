@@ -147,8 +147,7 @@ func (f *Fleet) checkMinionSideMatch(
 	// Saltpeter's own Salt module gets the terms to check in its "match" argument.
 	terms, hasCheck := stringList(p.Kwargs["match"])
 	if hasCheck {
-		// The text is only the beginning of the module's message.
-		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
+		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets"}
 	}
 
 	// With cmd.run_all, the check is part of the command template.

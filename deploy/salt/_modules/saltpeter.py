@@ -44,10 +44,7 @@ def launch(
                 "its pillar has errors, so the targets cannot be checked: "
                 f"repair it, then salt {__opts__['id']} saltutil.refresh_pillar"
             )
-        raise CommandExecutionError(
-            "its own data does not match the targets, what a Salt master remembers of it is old or missing: "
-            f"salt {__opts__['id']} saltutil.refresh_pillar"
-        )
+        raise CommandExecutionError("its own data does not match the targets")
     argv = [wrapper, "launch", "--id", str(launch_id), "--token", token, "--window", window]
     _run(argv + _common_args(cluster, urls, pin, identity), limit)
     return {"ok": True}
@@ -65,6 +62,37 @@ def wait(cluster, urls, pin, place="", spread="0s", wrapper=WRAPPER, limit=30, *
     """
     _run([wrapper, "wait", "--place", place, "--spread", spread] + _common_args(cluster, urls, pin, "salt-key"), limit)
     return {"ok": True}
+
+
+def reload_grains(**kwargs):
+    """
+    Make the running minion reload its grains and modules, but not its pillar. Only Saltpeter should call this.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt web01 saltpeter.reload_grains
+    """
+    __salt__["saltutil.refresh_modules"](**{"async": False})
+    return {"retcode": 0, "stdout": ""}
+
+
+def compile_pillar(**kwargs):
+    """
+    Make the master compile this minion's pillar, and so renew its cache. The minion keeps its own pillar, and no state
+    is applied. The result's ``retcode`` is 3 if the pillar has errors. Only Saltpeter should call this.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt web01 saltpeter.compile_pillar
+    """
+    if "_errors" in __salt__["pillar.ls"]():
+        return {"retcode": 3, "stdout": ""}
+    __salt__["state.high"]({}, queue=False, concurrent=True)  # only this updates the cached pillar of Salt 3008
+    return {"retcode": 0, "stdout": ""}
 
 
 def _common_args(cluster, urls, pin, identity):

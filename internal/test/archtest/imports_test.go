@@ -74,7 +74,7 @@ var allowedImports = map[string][]string{
 		"internal/plain", "app/internal/statecheck", "internal/backlog"},
 	"app/salt": {"api", "app/health", "app/peer", "cluster", "config", "fsm", "app/internal/secret",
 		"internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway", "internal/optional",
-		"internal/departures", "internal/sets"},
+		"internal/departures"},
 	"app/doctor": {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire",
 		"saltclient", "internal/units", "internal/plain", "internal/sets"},
 	"app/waiting": {"internal/sleep", "wsgateway"},
