@@ -48,7 +48,12 @@ func (m *Masters) Execute(
 		keyCheckTimeout := time.Until(deadline) / time.Duration(mastersLeft)
 		return m.runCommandWithoutWrapper(ctx, c, p, keyCheckTimeout, group.machines)
 	}
-	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, send)
+	// A minion that has missed the ping may be failing over, and a guessed master would lose its command.
+	silent := slices.DeleteFunc(slices.Clone(launch.Machines), func(machine string) bool {
+		return len(conns) == 1 || launch.IsLastAttempt || !m.history.missedPingSince(machine, time.Time{})
+	})
+	unreached, errs := m.sendWithFailover(ctx, conns, machinesExcept(launch.Machines, silent), splitIntoLists, send)
+	unreached = append(unreached, silent...)
 	if target := jobTargetExpression(job); len(errs) == 0 && len(unreached) > 0 && target.Type != "list" {
 		if departed := m.findDeparted(ctx, target, unreached); len(departed) > 0 {
 			return unreached, unknownMinionsError{departed: departed}

@@ -151,6 +151,6 @@ func (m *Masters) runLocateLoop(ctx context.Context) {
 			m.unlocated.Delete(machine)
 			machines = append(machines, machine.(string))
 		}
-		m.locate(ctx, machines, pingOptions{})
+		_, _ = m.locate(ctx, machines, pingOptions{})
 	}
 }

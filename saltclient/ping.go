@@ -49,19 +49,30 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 
 // Locate finds out which master each machine listens to, if there are several. Call it before [Masters.Execute].
 func (m *Masters) Locate(ctx context.Context, machines []string) {
-	if len(m.allConnections()) > 1 {
-		m.locate(ctx, machines, pingOptions{isUrgent: true})
+	if len(m.allConnections()) < 2 {
+		return
+	}
+	if up, err := m.locate(ctx, machines, pingOptions{isUrgent: true}); err == nil {
+		m.history.recordMissedPings(machines, up)
 	}
 }
 
-func (m *Masters) locate(ctx context.Context, machines []string, opts pingOptions) {
+// locate returns the machines that answer. The others keep their last master.
+func (m *Masters) locate(ctx context.Context, machines []string, opts pingOptions) ([]string, error) {
 	if len(machines) == 0 {
-		return
+		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.pingTimeout())
 	defer cancel()
-	opts.idleTimeout = pingIdleTimeout
-	_, _ = m.ping(ctx, machines, opts) // a machine that doesn't answer keeps its last master
+	opts.idleTimeout = m.pingTimeout() / pingIdleDivisor
+	return m.ping(ctx, machines, opts)
+}
+
+func (m *Masters) pingTimeout() time.Duration {
+	if m.opts.PingTimeout == nil {
+		return pingTimeout
+	}
+	return max(pingTimeout, m.opts.PingTimeout())
 }
 
 // pingAndRecordMissedReplies pings machines and records in the launch history which of them did not reply.
@@ -82,10 +93,7 @@ func (m *Masters) pingAndRecordMissedReplies(
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, target TargetExpression, found jobMachines, neededCount int,
 ) (map[string]bool, error) {
-	timeout := pingTimeout
-	if m.opts.PingTimeout != nil {
-		timeout = max(timeout, m.opts.PingTimeout())
-	}
+	timeout := m.pingTimeout()
 	needsAll := neededCount == needAllMachines
 	opts := pingOptions{filter: m.pingFilter(target), idleTimeout: timeout / pingIdleDivisor}
 	if needsAll && target.dependsOnMinionData() {

@@ -111,7 +111,7 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	if !ok {
 		return stepIdle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
 	}
-	tooLateToStart, lateReason := r.isTooLateToStart(view)
+	tooLateToStart, lateReason := r.leader.isTooLateToStart(view, r.num)
 
 	// A claimed run has no targets yet. It gets them unless it is queued behind an earlier run.
 	if run.State == saltpeter.RunClaimed {
@@ -153,9 +153,9 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	return r.advanceBatches(ctx, view, run, job)
 }
 
-func (r *runController) isTooLateToStart(view View) (isLate bool, reason string) {
-	deadline, reason := view.StartBy(r.num)
-	return deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline, reason
+func (l *leaderTermState) isTooLateToStart(view View, run uint64) (isLate bool, reason string) {
+	deadline, reason := view.StartBy(run)
+	return deadline != 0 && l.options.Wall().UnixMilli() >= deadline, reason
 }
 
 // advanceBatches moves a run through its batches of machines. It makes sure that the current batch gets started, and

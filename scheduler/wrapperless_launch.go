@@ -106,7 +106,7 @@ func (r *runController) launchWithoutWrappers(
 ) (controllerStepResult, error) {
 	r.locateNextBatch(ctx, run, job)
 	rulings := r.settleWaitingTargets(ctx, job)
-	if isLate, _ := r.isTooLateToStart(r.leader.state.View()); isLate {
+	if isLate, _ := r.leader.isTooLateToStart(r.leader.state.View(), r.num); isLate {
 		return stepAgain, nil
 	}
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -26,7 +27,8 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	w.endRuledOutTargets(ctx)
 	lastProposedAt := w.proposedAt // w.proposedAt remains the time of the first proposal
 	for attempt := 1; ; attempt++ {
-		err := w.executeOnce(ctx, lastProposedAt)
+		isLast := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
+		err := w.executeOnce(ctx, lastProposedAt, isLast)
 		w.markKilledTargetsNotStarted(ctx)
 		if departed, ok := errors.AsType[departedMachinesError](err); ok {
 			w.markTargetsUnmatched(ctx, departed.Departed())
@@ -36,8 +38,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 			return
 		}
 
-		windowExpired := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
-		if windowExpired {
+		if isLast {
 			w.markTargetsNotStarted(ctx, remaining, saltpeter.Update{Text: "launch failed: " + truncatedErrorText(err)})
 			return
 		}
@@ -47,6 +48,15 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		sleep.For(ctx, retryDelay(attempt, w.launch.Run))
 		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
+		launcher := w.leader.launcherFor(w.leader.state.View().Settings())
+		if locator, ok := abilityOf[optional.MachineLocator](launcher); ok {
+			locator.Locate(ctx, remaining.Machines)
+			w.recordMachinesAlive(remaining.Machines)
+		}
+		if isLate, reason := w.leader.isTooLateToStart(w.leader.state.View(), w.launch.Run); isLate {
+			w.markTargetsNotStarted(ctx, w.launchForUnreachedTargets(), saltpeter.Update{Text: reason})
+			return
+		}
 
 		// Commit the launch to the Raft log again, to prove that this node is still the leader. ExecuteBatch sends
 		// nothing to the machines, and is safe to repeat.
@@ -61,8 +71,9 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 
 // executeOnce makes one attempt to execute the command on the machines that have not received it yet. lastProposedAt
 // is when this node last proposed the launch.
-func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time) error {
+func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time, isLast bool) error {
 	launch := w.launchForUnreachedTargets()
+	launch.IsLastAttempt = isLast
 	if len(launch.Targets) == 0 {
 		return nil
 	}

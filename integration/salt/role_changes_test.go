@@ -29,7 +29,7 @@ func newChangeEnv(t *testing.T) *testEnv {
 		install = linkOldPrograms
 	}
 	salt := saltrig.Start(t, saltrig.Options{Minions: 3, IDs: []string{"m1", "m2", "m3"}})
-	env := startCluster(t, salt, "", nil, install)
+	env := startCluster(t, salt, rig.GenerousTimeouts+longPingTimeout, nil, install)
 	env.setHolders("['m1', 'm3']")
 	env.refreshPillars(env.salt.Masters...)
 	return env
@@ -131,6 +131,27 @@ func TestFailoverToStandbyWithOldDataAndRetiredMachine(t *testing.T) {
 	}
 
 	env.assertRoleRun("m2", "")
+	env.must(env.cluster.StopAll())
+}
+
+func TestCommandWithoutWrapperWaitsForFailover(t *testing.T) {
+	t.Parallel()
+	env := newChangeEnv(t)
+	env.useFailover()
+	env.awaitMinions(env.salt.Masters[0])
+	env.writeJobs("direct", map[string]map[string]any{"direct": {
+		"command": "true", "targets": "m*", "use_wrapper": false,
+	}})
+	env.must(env.salt.Kill("mn01"))
+	env.must(env.salt.Kill(env.salt.Masters[0].Name))
+
+	run := env.startRun("direct")
+	env.waitForState(run, "m2", "ok")
+	env.must(env.salt.Start("mn01"))
+
+	if ended := env.waitForRunEnd(run); ended.State != "ok" {
+		t.Errorf("run = %+v, want ok", ended)
+	}
 	env.must(env.cluster.StopAll())
 }
 

@@ -492,3 +492,31 @@ func TestSlowMatchFindsSuccessorOfSoleHolder(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandWithoutWrapperWaitsForSilentMinion(t *testing.T) {
+	tests := []struct {
+		name                      string
+		silentFor, startWithin    time.Duration
+		wantExecuted, wantFailure string
+	}{
+		{"back in time", 30 * time.Second, 0, "m1 m3", ""},
+		{"back after start_within", 30 * time.Second, 20 * time.Second, "m3", "start_within"},
+		{"back after start_window", 3 * time.Minute, 0, "m3", "m1: no result from m1"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			p := newRolePlan(testJob{lacksWrapper: true, startWithin: test.startWithin})
+			p.salt.usesFailover = true
+			runRoleScenario(t, p, func(_ *testing.T, w *world) {
+				w.salt.setPower("m1", false)
+				w.wg.Go(func() {
+					w.sleep(test.silentFor)
+					w.salt.failOver("m1", w.salt.masters[0])
+					w.salt.setPower("m1", true)
+				})
+
+				w.assertRoleRun(test.wantExecuted, test.wantFailure)
+			})
+		})
+	}
+}
