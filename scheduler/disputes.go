@@ -115,6 +115,14 @@ func (r *runController) awaitRulings(
 	return rulings
 }
 
+// hasSoleMachineLeft waits for the ruling if a run's only machine is a suspect. Its successor may match by then.
+func (r *runController) hasSoleMachineLeft(
+	ctx context.Context, job *saltpeter.Job, machines []saltpeter.ResolvedMachine,
+) bool {
+	names := namesOfMatched(machines)
+	return len(names) == 1 && r.awaitRulings(ctx, job, names)[names[0]].State == saltpeter.Unmatched
+}
+
 // settleCandidates is for a run that picks its machines or has batches, in which a suspect would take another
 // machine's place. It removes the machines that have left. Disputed ones count as up if the run needs them, so that
 // their launch reports the dispute.

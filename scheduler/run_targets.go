@@ -26,6 +26,9 @@ func (r *runController) resolveTargets(
 	picksMachines := job.NumberOfTargets > 0 && !hasRequestedMachines
 	needUp := picksMachines || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, needUp)
+	if err == nil && !hasRequestedMachines && r.hasSoleMachineLeft(ctx, job, machines) {
+		machines, err = r.leader.resolveUnprepared(ctx, settings, job, run.Machines, needUp)
+	}
 	if err == nil && needUp {
 		machines = r.settleCandidates(ctx, job, machines, picksMachines)
 	}

@@ -493,6 +493,25 @@ func TestSlowMatchFindsSuccessorOfSoleHolder(t *testing.T) {
 	})
 }
 
+// The start comes after the old holder's pillar is compiled, and before the new holder's.
+func TestStartInTheMiddleOfAMoveFindsSuccessorOfSoleHolder(t *testing.T) {
+	p := newRolePlan(testJob{})
+	p.salt.withoutRole = []string{"m2", "m3"}
+	runScenarioPlan(t, p, func(t *testing.T, w *world) {
+		w.waitForNewestRules()
+		w.assertRoleRun("m1", "")
+		w.salt.setRole(w.machineByName("m1"), otherRole, byHighstate)
+		awaitEnd := w.startRoleJob()
+		w.sleep(time.Second)
+
+		w.moveRole(byRefresh)
+
+		if executed, failures := w.describeRun(awaitEnd()); executed != "m2" || failures != "" {
+			t.Errorf("the command ran on %q, with the failures %q; want m2", executed, failures)
+		}
+	})
+}
+
 func TestCommandWithoutWrapperWaitsForSilentMinion(t *testing.T) {
 	tests := []struct {
 		name                      string
