@@ -88,7 +88,13 @@ func (m *fakeMaster) Publish(_ context.Context, p *saltclient.Publication) ([]st
 	return []string{"m1"}, nil
 }
 
-func (m *fakeMaster) Ping(context.Context, saltclient.Ping, func(string)) error { return m.downErr() }
+func (m *fakeMaster) Ping(_ context.Context, _ saltclient.Ping, answered func(string)) error {
+	if err := m.downErr(); err != nil {
+		return err
+	}
+	answered("m1")
+	return nil
+}
 
 func (m *fakeMaster) Returns(_ context.Context, id saltpeter.LaunchID, _ []string, _ int) ([]saltclient.Return, error) {
 	m.mu.Lock()
@@ -299,7 +305,7 @@ func TestSaltLaunchSettingSelectsFunction(t *testing.T) {
 			"": "cmd.run_all", ", salt_launch: saltpeter.launch": "saltpeter.launch",
 		} {
 			for _, name := range nodeNames {
-				tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+
+				tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false"+settings+
 					"}\nj: {schedule: '* * * * *', targets: '*', command: 'true'}\n")
 			}
 			time.Sleep(2 * time.Minute)
