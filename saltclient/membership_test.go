@@ -277,6 +277,33 @@ func (m refillingMaster) Resolve(ctx context.Context, e saltclient.TargetExpress
 	return m.Master.Resolve(ctx, e)
 }
 
+// overloadedMaster matches a job's targets, but fails to say whose data is usable.
+type overloadedMaster struct{ saltclient.Master }
+
+func (m overloadedMaster) Resolve(ctx context.Context, e saltclient.TargetExpression) (saltclient.MatchResult, error) {
+	if strings.Contains(strings.Join(e.Text, " "), "G@id:*") {
+		return saltclient.MatchResult{}, saltclient.ErrUnreachable
+	}
+	return m.Master.Resolve(ctx, e)
+}
+
+func TestFirstRunLosesNoHolderToOverloadedMasters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		working := slices.Clone(s.masters)
+		s.masters = []saltclient.Master{overloadedMaster{working[0]}, overloadedMaster{working[1]}}
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Down = true })
+
+		found, err := s.Resolve(t.Context(), *compoundJob("G@role:db"), nil, false)
+
+		if !errors.Is(err, saltclient.ErrUnreachable) {
+			t.Errorf("Resolve = %v, %v; want an error that leads to another try", found, err)
+		}
+		s.masters = working
+		s.assertMachines("G@role:db", "db1 db2")
+	})
+}
+
 func TestMemberStaysIfItsDataReturnsDuringMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "db1", "db2")
