@@ -299,6 +299,9 @@ func TestFirstRunLosesNoHolderToOverloadedMasters(t *testing.T) {
 		if !errors.Is(err, saltclient.ErrUnreachable) {
 			t.Errorf("Resolve = %v, %v; want an error that leads to another try", found, err)
 		}
+		if _, _, failures, _ := s.ExplainMatch(t.Context(), compoundJob("G@role:db")); len(failures) == 0 {
+			t.Error("ExplainMatch reports no failure")
+		}
 		s.masters = working
 		s.assertMachines("G@role:db", "db1 db2")
 	})

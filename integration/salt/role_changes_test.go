@@ -67,7 +67,7 @@ func TestRoleMovesUnderFrequentJob(t *testing.T) {
 
 	// m3 keeps the role, because a start in the middle of a move may find neither the old holder nor the new one.
 	for _, holders := range []string{"m2 m3", "m1 m3", "m1 m2 m3", "m3"} {
-		time.Sleep(rand.N(2 * time.Second))
+		time.Sleep(rand.N(2 * time.Second)) // picks the moment of the move between two starts
 		env.setHolders("'" + holders + "'.split()")
 		env.refreshPillars(env.salt.Masters...)
 

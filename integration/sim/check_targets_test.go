@@ -228,8 +228,8 @@ func (w *world) checkHolder(run *roleRun, machine string, hasRun bool) {
 	from, to := run.claimedAt.Add(-matchLeadTime), run.endOf(machine)
 	copies := w.salt.copiesDuring(run, machine, from, to)
 	role := copies.sources[0]
-	isSteady := isAll(copies.sources, role) && role != brokenPillar && copies.compiled && !copies.wasDown
-	if !isSteady || !w.salt.didAllMastersAnswer(from, to) || w.plan.salt.hasRandomFaults() {
+	isUnchanged := isAll(copies.sources, role) && role != brokenPillar && copies.compiled && !copies.wasDown
+	if !isUnchanged || !w.salt.didAllMastersAnswer(from, to) || w.plan.salt.hasRandomFaults() {
 		return
 	}
 	if role != w.salt.firstRole(machine) {

@@ -122,7 +122,7 @@ type wrapperProcess struct {
 	boot     int // how many times the machine had booted
 	cancel   context.CancelFunc
 	stop     chan os.Signal // nil unless this is a standby wrapper
-	reloaded chan struct{}  // tells of the minion's reloads
+	reloaded chan struct{}  // receives the minion's reloads
 	killed   chan struct{}  // closed when the process is killed
 	killOnce sync.Once
 	exited   atomic.Bool
@@ -182,7 +182,7 @@ func (m *machine) stopStandbyWrappers() {
 	}
 }
 
-// reportReload tells the machine's wrappers that its minion has reloaded its data.
+// reportReload notifies the machine's wrappers that its minion has reloaded its data.
 func (m *machine) reportReload() {
 	for _, p := range m.runningWrappers() {
 		sleep.NotifyNonBlocking(p.reloaded)
