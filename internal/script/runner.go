@@ -131,10 +131,13 @@ func (r Runner) interpreterLines() string {
 		words[i] = plain.ShellQuote(word)
 	}
 
-	// The shell outlasts a TERM, so that it removes the file after the script has ended.
+	// The shell outlasts a TERM, so that it removes the file after the script has ended. Anything else in that
+	// directory is the script's work, so it stays, and fails the command.
 	return `sp_dir=$(command -p mktemp -d /dev/shm/saltpeter.XXXXXX 2> /dev/null || command -p mktemp -d) || exit 126
-trap 'command -p rm -rf "$sp_dir"' EXIT
 sp_script=$sp_dir/script
+trap 'sp_code=$?; command -p rm -f "$sp_script"; [ ! -d "$sp_dir" ] || command -p rmdir "$sp_dir" 2> /dev/null ||
+{ echo "the script wrote files into its temporary directory $sp_dir: use another path" >&2
+[ $sp_code != 0 ] || exit 1; }; exit $sp_code' EXIT
 printf '%s\n' "$1" > "$sp_script" || exit 126
 trap : TERM INT HUP
 command -- ` + strings.Join(words, " ") + ` "$sp_script"`
