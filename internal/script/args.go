@@ -117,7 +117,7 @@ func (c prefixCommandSyntax) findScript(args []string) int {
 		case isShortOption(arg) && strings.Contains(c.optionsWithValue, arg[len(arg)-1:]),
 			slices.Contains([]string{"--timeout", "--wait", "--conflict-exit-code", "--shell", "--group"}, arg):
 			i++
-		case !strings.HasPrefix(arg, "-"):
+		case !strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "+"):
 			positionalLeft--
 		}
 	}

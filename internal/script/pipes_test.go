@@ -33,6 +33,7 @@ func TestPipesThatHideFailure(t *testing.T) {
 		"set -e; tar c . | gzip > x":                                                     "tar",
 		"echo start | tee log; curl -s http://a/b | jq .c > x":                           "curl",
 		"backup 2>&1 | grep -v 'Removing leading'":                                       "backup",
+		"bash +e -c 'tar c . | gzip > x'":                                                "tar",
 		"bash -c 'tar c . | gzip > x'":                                                   "tar",
 
 		"size=$(pg_dump a | tee a.sql | wc -c)":          "pg_dump",
