@@ -61,8 +61,8 @@ type Launch struct {
 	IsFollowUp bool
 	// IsFirstAttempt is true if these machines have not been sent the launch yet, although others may have.
 	IsFirstAttempt bool
-	// IsLastAttempt is true if a command without the wrapper can wait no longer for a silent minion.
-	IsLastAttempt bool
+	// SilenceCutoff is for commands without the wrapper. They wait only for minions that have fallen silent after it.
+	SilenceCutoff time.Time
 }
 
 // LaunchKey records that the cluster switched to a new secret key. The credentials of each [Launch] are derived from

@@ -50,7 +50,7 @@ func (m *Masters) Execute(
 	}
 	// A minion that has missed the ping may be failing over, and a guessed master would lose its command.
 	silent := slices.DeleteFunc(slices.Clone(launch.Machines), func(machine string) bool {
-		return len(conns) == 1 || launch.IsLastAttempt || !m.history.missedPingSince(machine, time.Time{})
+		return len(conns) == 1 || !m.history.fellSilentAfter(machine, launch.SilenceCutoff)
 	})
 	unreached, errs := m.sendWithFailover(ctx, conns, machinesExcept(launch.Machines, silent), splitIntoLists, send)
 	unreached = append(unreached, silent...)

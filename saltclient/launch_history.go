@@ -1,6 +1,7 @@
 package saltclient
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -26,12 +27,12 @@ const (
 type launchRoutingHistory struct {
 	mu               sync.Mutex // guards the fields below
 	launches         map[saltpeter.LaunchID]*launchRecord
-	order            []saltpeter.LaunchID // keys of launches, oldest first
-	preferredMasters map[string]string    // machine → name of the master that it listens to
-	lastRoutes       map[string]route     // machine → how its last launch was sent
-	lastSeen         map[string]time.Time // machine → when a wrapper last connected from it
-	lastReply        map[string]time.Time // machine → when it last answered a ping
-	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when it responds again
+	order            []saltpeter.LaunchID   // keys of launches, oldest first
+	preferredMasters map[string]string      // machine → name of the master that it listens to
+	lastRoutes       map[string]route       // machine → how its last launch was sent
+	lastSeen         map[string]time.Time   // machine → when a wrapper last connected from it
+	lastReply        map[string]time.Time   // machine → when it last answered a ping
+	missedPing       map[string]missedPings // by machine; cleared when it responds again
 }
 
 type route struct {
@@ -58,7 +59,7 @@ func newLaunchHistory() launchRoutingHistory {
 		lastRoutes:       make(map[string]route),
 		lastSeen:         make(map[string]time.Time),
 		lastReply:        make(map[string]time.Time),
-		missedPing:       make(map[string]time.Time),
+		missedPing:       make(map[string]missedPings),
 	}
 }
 
@@ -215,6 +216,9 @@ func (h *launchRoutingHistory) recordReply(machine string) {
 	delete(h.missedPing, machine)
 }
 
+// missedPings holds the times of the pings that a machine has missed in a row.
+type missedPings struct{ first, last time.Time }
+
 // recordMissedPings records which of the pinged machines did not reply.
 func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
 	up := sets.Of(answered)
@@ -227,7 +231,8 @@ func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
 		if up[machine] {
 			delete(h.missedPing, machine)
 		} else {
-			h.missedPing[machine] = time.Now()
+			now := time.Now()
+			h.missedPing[machine] = missedPings{first: cmp.Or(h.missedPing[machine].first, now), last: now}
 		}
 	}
 }
@@ -242,7 +247,14 @@ func (h *launchRoutingHistory) forgetMissedPing(machine string) {
 func (h *launchRoutingHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.missedPing[machine].After(cutoff)
+	return h.missedPing[machine].last.After(cutoff)
+}
+
+// fellSilentAfter reports whether the machine is silent, and missed its first ping after the cutoff time.
+func (h *launchRoutingHistory) fellSilentAfter(machine string, cutoff time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.missedPing[machine].first.After(cutoff)
 }
 
 // wrapperSeenSince reports whether a wrapper connected from a machine after the cutoff time.
@@ -259,7 +271,7 @@ func (h *launchRoutingHistory) machinesUpSince(machines []string, cutoff time.Ti
 	defer h.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool {
 		wasUp := h.lastSeen[machine].After(cutoff) || h.lastReply[machine].After(cutoff)
-		return !wasUp || !h.missedPing[machine].IsZero()
+		return !wasUp || !h.missedPing[machine].last.IsZero()
 	})
 }
 

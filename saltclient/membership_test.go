@@ -749,3 +749,23 @@ func TestMachineThatIsRetiredDuringPingHasLeft(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandWithoutWrapperWaitsOnlyForNewSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2")
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Down = true })
+		launch := &saltpeter.Launch{Machines: []string{"db1", "db2"}}
+
+		for _, want := range []string{"db2", ""} {
+			launch.ID++
+			s.Locate(t.Context(), launch.Machines)
+			launch.SilenceCutoff = time.Now().Add(-time.Minute)
+			waiting, err := s.Execute(t.Context(), launch, compoundJob("db*"), time.Now().Add(time.Second))
+
+			if strings.Join(waiting, " ") != want || err != nil {
+				t.Errorf("launch %d waits for %v (%v), want %q", launch.ID, waiting, err, want)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
+}

@@ -28,7 +28,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	lastProposedAt := w.proposedAt // w.proposedAt remains the time of the first proposal
 	for attempt := 1; ; attempt++ {
 		isLast := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
-		err := w.executeOnce(ctx, lastProposedAt, isLast)
+		err := w.executeOnce(ctx, lastProposedAt)
 		w.markKilledTargetsNotStarted(ctx)
 		if departed, ok := errors.AsType[departedMachinesError](err); ok {
 			w.markTargetsUnmatched(ctx, departed.Departed())
@@ -71,9 +71,9 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 
 // executeOnce makes one attempt to execute the command on the machines that have not received it yet. lastProposedAt
 // is when this node last proposed the launch.
-func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time, isLast bool) error {
+func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time) error {
 	launch := w.launchForUnreachedTargets()
-	launch.IsLastAttempt = isLast
+	launch.SilenceCutoff = time.Now().Add(-w.leader.state.View().Settings().StartWindow)
 	if len(launch.Targets) == 0 {
 		return nil
 	}
