@@ -28,7 +28,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	lastProposedAt := w.proposedAt // w.proposedAt remains the time of the first proposal
 	for attempt := 1; ; attempt++ {
 		isLast := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
-		err := w.executeOnce(ctx, lastProposedAt)
+		err := w.executeOnce(ctx, lastProposedAt, isLast)
 		w.markKilledTargetsNotStarted(ctx)
 		if departed, ok := errors.AsType[departedMachinesError](err); ok {
 			w.markTargetsUnmatched(ctx, departed.Departed())
@@ -71,9 +71,12 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 
 // executeOnce makes one attempt to execute the command on the machines that have not received it yet. lastProposedAt
 // is when this node last proposed the launch.
-func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time) error {
+func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time, isLast bool) error {
 	launch := w.launchForUnreachedTargets()
-	launch.SilenceCutoff = time.Now().Add(-w.leader.state.View().Settings().StartWindow)
+	launch.SilenceCutoff = time.Now()
+	if !isLast {
+		launch.SilenceCutoff = launch.SilenceCutoff.Add(-w.leader.state.View().Settings().StartWindow)
+	}
 	if len(launch.Targets) == 0 {
 		return nil
 	}
