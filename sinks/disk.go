@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -63,7 +64,7 @@ func (osFileSystem) open(path string, create bool) (logFile, error) {
 	if err == nil && !info.Mode().IsRegular() {
 		err = &fs.PathError{Op: "open", Path: path, Err: errNotRegular}
 	}
-	if err != nil {
+	if err := cmp.Or(err, fileutil.HideFromOthers(f)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return osFile{f}, nil
@@ -85,7 +86,7 @@ func fileIDAndSize(info fs.FileInfo, err error) (fileID, int64, error) {
 	return id, info.Size(), nil
 }
 
-func (osFileSystem) mkdir(dir string) error { return os.MkdirAll(dir, 0o755) }
+func (osFileSystem) mkdir(dir string) error { return os.MkdirAll(dir, 0o750) }
 
 func (osFileSystem) checkWritable(dir string) error {
 	f, err := os.CreateTemp(dir, ".saltpeter-*")

@@ -19,12 +19,19 @@ import (
 )
 
 func TestLogAndCursorFileModes(t *testing.T) {
-	old := syscall.Umask(0o022)
+	old := syscall.Umask(0)
 	defer syscall.Umask(old)
 	n, l := setUpLogFiles(t)
 	n.add(claimedEvent("a"))
 	drain(t, l)
-	for path, want := range map[string]os.FileMode{filepath.Join(n.dir, "a.log"): 0o644, l.opts.Cursor: 0o600} {
+	if err := os.WriteFile(n.dir+"/old.log", nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	n.add(claimedEvent("old"))
+	drain(t, l)
+	for path, want := range map[string]os.FileMode{
+		n.dir + "/a.log": 0o640, n.dir + "/old.log": 0o640, n.dir: os.ModeDir | 0o750, l.opts.Cursor: 0o600,
+	} {
 		info, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)

@@ -52,7 +52,8 @@ func (l *jobLog) writeRecord(text string) error {
 	if l == nil {
 		return nil
 	}
-	return l.writeRaw(fmt.Appendf(nil, "%s [%s] %s\n", time.Now().UTC().Format(time.DateTime), l.run, text))
+	now := time.Now().UTC().Format(time.DateTime)
+	return l.write(logEntry{text: fmt.Appendf(nil, "%s [%s] %s\n", now, l.run, text)})
 }
 
 // writeResult logs how the command ended.
@@ -83,7 +84,7 @@ func (l *jobLog) writeOutput(frame wire.Frame) error {
 		b = fmt.Appendf(b, "\n[%d bytes left out]\n", frame.Skipped)
 	}
 	b = append(b, frame.Data...)
-	if err := l.writeRaw(b); err != nil {
+	if err := l.write(logEntry{text: b, isOutput: true}); err != nil {
 		return err
 	}
 	l.outputStarted = true
@@ -96,11 +97,17 @@ func (l *jobLog) writeOutputEndMarker() error {
 		return nil
 	}
 	l.outputStarted = false
-	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
+	return l.write(logEntry{text: []byte("\n--- OUTPUT END ---\n")})
 }
 
-func (l *jobLog) writeRaw(b []byte) error {
-	if err := l.writer.appendWithTimeout(l.path, b); err != nil {
+// logEntry is text for a job log. A file that others can read becomes private before it gets output.
+type logEntry struct {
+	text     []byte
+	isOutput bool
+}
+
+func (l *jobLog) write(entry logEntry) error {
+	if err := l.writer.appendWithTimeout(l.path, entry); err != nil {
 		return fmt.Errorf("write wrapper log: %w", err)
 	}
 	return nil
@@ -112,9 +119,9 @@ type jobLogWriter struct {
 	stalled <-chan error // receives the result of the write that timed out; nil if there is no such write
 }
 
-// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, the write
+// appendWithTimeout appends entry to the log at path, and waits at most logWriteTimeout. After a timeout, the write
 // continues in a background goroutine until it finishes or the process exits.
-func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
+func (w *jobLogWriter) appendWithTimeout(path string, entry logEntry) error {
 	stillHung := w.stalled != nil && len(w.stalled) == 0 // no result in the channel's buffer yet
 	if stillHung {
 		return errLogWriteTimeout
@@ -122,7 +129,7 @@ func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
 	w.stalled = nil
 
 	done := make(chan error, 1)
-	go func() { done <- appendToJobLog(path, b) }()
+	go func() { done <- appendToJobLog(path, entry) }()
 	select {
 	case err := <-done:
 		return err
@@ -132,7 +139,7 @@ func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
 	}
 }
 
-func appendToJobLog(path string, b []byte) error {
+func appendToJobLog(path string, entry logEntry) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -140,7 +147,12 @@ func appendToJobLog(path string, b []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
+	if entry.isOutput {
+		err = fileutil.HideFromOthers(f)
+	}
+	if err == nil {
+		_, err = f.Write(entry.text)
+	}
 	return errors.Join(err, f.Close())
 }
 

@@ -17,7 +17,7 @@ func TestJobLogRejectsHardLink(t *testing.T) {
 	if err := errors.Join(os.WriteFile(victim, []byte("precious"), 0o600), os.Link(victim, path)); err != nil {
 		t.Fatal(err)
 	}
-	if err := appendToJobLog(path, []byte("x")); !errors.Is(err, fileutil.ErrUntrustedLink) {
+	if err := appendToJobLog(path, logEntry{text: []byte("x")}); !errors.Is(err, fileutil.ErrUntrustedLink) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(victim); err != nil || string(text) != "precious" {
@@ -25,15 +25,24 @@ func TestJobLogRejectsHardLink(t *testing.T) {
 	}
 }
 
-func TestJobLogIsWorldReadable(t *testing.T) {
-	old := unix.Umask(0o022)
-	defer unix.Umask(old)
-	path := filepath.Join(t.TempDir(), "logs", "j.log")
-	if err := appendToJobLog(path, []byte("x")); err != nil {
+func TestJobLogWithOutputIsPrivate(t *testing.T) {
+	defer unix.Umask(unix.Umask(0))
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/old.log", nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o644 {
-		t.Errorf("mode = %v, %v, want 0644", info.Mode(), err)
+	for _, step := range []struct {
+		name     string
+		isOutput bool
+		want     os.FileMode
+	}{{"new.log", false, 0o640}, {"old.log", false, 0o644}, {"old.log", true, 0o640}} {
+		path := filepath.Join(dir, step.name)
+		if err := appendToJobLog(path, logEntry{text: []byte("x"), isOutput: step.isOutput}); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != step.want {
+			t.Errorf("%+v: mode = %v, %v", step, info.Mode(), err)
+		}
 	}
 }
 
@@ -43,7 +52,7 @@ func TestJobLogRotatesWhenFull(t *testing.T) {
 		err := errors.Join(
 			os.WriteFile(path, []byte(first), 0o600),
 			os.Truncate(path, maxJobLogSize),
-			appendToJobLog(path, []byte("next")),
+			appendToJobLog(path, logEntry{text: []byte("next")}),
 		)
 		if err != nil {
 			t.Fatal(err)

@@ -912,7 +912,7 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 		t.Errorf("first record = %q, %v, want the start record", first, err)
 	}
 	await.True(t, "the log to be written again",
-		func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
+		func() bool { return f.logWriter.appendWithTimeout(path+".new", logEntry{text: []byte("on")}) == nil })
 }
 
 func TestSessionDeclinesIfJournalFails(t *testing.T) {

@@ -95,8 +95,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) (_ []crontab.Job
 
 	for _, file := range files {
 		if dir == "" {
-			c.printData("%s", file.Data)
-			continue
+			return jobs, notes, c.printSecret(string(file.Data)) // crontabs may contain passwords
 		}
 		path := filepath.Join(dir, file.Name)
 		if err := fileutil.CreateAtomic(path, file.Data); err != nil {

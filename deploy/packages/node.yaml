@@ -22,7 +22,7 @@ contents:
   - {src: "${BIN}/spctl", expand: true, dst: /usr/bin/spctl, file_info: {mode: 0755}}
   - {src: "../systemd/saltpeter.service", dst: /usr/lib/systemd/system/saltpeter.service, file_info: {mode: 0644}}
   - {src: saltpeter.sysusers, dst: /usr/lib/sysusers.d/saltpeter.conf, file_info: {mode: 0644}}
-  - {dst: /etc/saltpeter, type: dir, file_info: {mode: 0755}}
+  - {dst: /etc/saltpeter, type: dir, file_info: {mode: 0750}}
   - {src: "${STAGE}/completion.bash", expand: true, dst: /usr/share/bash-completion/completions/spctl,
      file_info: {mode: 0644}}
   - {src: "${STAGE}/completion.zsh", expand: true, dst: /usr/share/zsh/vendor-completions/_spctl,

@@ -19,7 +19,7 @@ var ErrUntrustedLink = errors.New("refusing to open a hard link or untrusted sym
 // It is meant for directories that other users can write to, so it rejects a file that has several hard links. It
 // follows a symbolic link only if the link belongs to this user or root, and no other user can replace it.
 func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err error) {
-	const mode = 0o666 // as in most programs, the process's umask decides who may read a new file
+	const mode = 0o640 // logs hold the output of commands
 	flags := os.O_WRONLY | os.O_APPEND | extraFlags
 
 	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, mode)
@@ -39,6 +39,19 @@ func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err er
 		return nil, isSymlink, errors.Join(err, f.Close())
 	}
 	return f, isSymlink, nil
+}
+
+// HideFromOthers leaves access to a regular file only to its owner and its group.
+func HideFromOthers(f *os.File) error {
+	const others = 0o007
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&others == 0 {
+		return err
+	}
+	if err := f.Chmod(info.Mode() &^ others); err != nil {
+		return fmt.Errorf("other users can read the file, so run chmod o= on it: %w", err)
+	}
+	return nil
 }
 
 func checkNoHardLinks(f *os.File) error {
