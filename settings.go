@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -79,7 +80,7 @@ type Settings struct {
 	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // group names; may contain wildcards
 
 	// APITLSCert and APITLSKey are the paths, on every node, of the API's TLS certificate chain and private key. If
-	// they are empty, the API uses plain HTTP.
+	// they are empty, the cluster issues a certificate.
 	APITLSCert string `json:"api_tls_cert,omitempty" since:"-"`
 	APITLSKey  string `json:"api_tls_key,omitempty" since:"-"`
 
@@ -100,6 +101,23 @@ type Settings struct {
 	// Written is saltpeter_config as merged from the configuration files, converted to JSON. The /config route shows
 	// it.
 	Written []byte `json:"written,omitempty"`
+}
+
+// PagesURL returns the address of the web UI that public_url or single sign-on names, or "".
+func (s *Settings) PagesURL() string {
+	if s.OIDC != nil && s.PublicURL == "" {
+		return strings.TrimSuffix(s.OIDC.URL, "/")
+	}
+	return s.PublicURL
+}
+
+// TrustsNetwork reports whether the pages ask for tokens over plain HTTP. It reads Written, which older nodes store
+// too, so that the setting can be made before an upgrade.
+func (s *Settings) TrustsNetwork() bool {
+	var written struct {
+		TrustNetwork bool `json:"trust_network"`
+	}
+	return json.Unmarshal(s.Written, &written) == nil && written.TrustNetwork
 }
 
 // The possible values of the launcher setting.

@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/netip"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -117,3 +119,18 @@ func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
 }
 
 func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+
+// Authority is the cluster's own CA for the API.
+type Authority struct {
+	// PEM has one certificate for each cluster key, newest first.
+	PEM string `json:"pem"`
+	// InUse is false if the node that answers has a certificate in api_tls_cert.
+	InUse bool `json:"in_use"`
+}
+
+// IsLoopbackHost reports whether the host in a URL certainly means the client's own host.
+func IsLoopbackHost(host string) bool {
+	addr, _ := netip.ParseAddr(host) // an invalid address is not a loopback address
+	name := "." + strings.ToLower(strings.TrimSuffix(host, "."))
+	return addr.IsLoopback() || strings.HasSuffix(name, ".localhost")
+}

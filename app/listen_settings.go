@@ -25,7 +25,7 @@ type listenSettings struct {
 	APIOpen bool         `json:"api_ws"`
 	API     bindAddress  `json:"api"`
 	Wrapper bindAddress  `json:"wrapper"`
-	TLS     api.TLSFiles `json:"tls"` // empty for plain HTTP
+	TLS     api.TLSFiles `json:"tls"` // empty for the cluster's certificate
 }
 
 type bindAddress struct {

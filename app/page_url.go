@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net"
 	"net/netip"
-	"strings"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -27,18 +26,15 @@ func (a *App) pageURL(jobName, runID string) string {
 // uiBaseURL returns the URL at which users can reach the web UI from other hosts, or "" if there is none.
 func (a *App) uiBaseURL() string {
 	settings := a.state.View().Settings()
-	if settings.PublicURL != "" {
-		return settings.PublicURL
-	}
-	// The settings for single sign-on (OIDC) may name the UI's external URL.
-	if oidc := settings.OIDC; oidc != nil && oidc.URL != "" {
-		return strings.TrimSuffix(oidc.URL, "/")
+	if public := settings.PagesURL(); public != "" {
+		return public
 	}
 
 	// Otherwise use the first API address that is not a loopback address.
-	scheme := "http://"
-	if a.api.Certificate() != nil {
-		scheme = "https://"
+	scheme := "https://"
+	needsNoTLS := settings.Auth == "none" || settings.APIRead == "open" || settings.TrustsNetwork()
+	if needsNoTLS && a.api.Certificate() == nil {
+		scheme = "http://"
 	}
 	for _, listenAddr := range a.listenAddrs.API {
 		addr, err := netip.ParseAddrPort(listenAddr)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"crypto/tls"
 	"fmt"
 	"net"
 
@@ -93,21 +94,26 @@ func (a *App) createAPIServer(socketGroupID int) error {
 		Group:       socketGroupID,
 		Now:         a.wallClock,
 		Touched:     a.changedRuns,
+		DigestKey:   a.keyring.DigestKey(),
 		ShowProblem: func(p saltpeter.Problem) string { return config.Format([]saltpeter.Problem{p}) },
 		Metrics:     promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
 		Pages:       ui.Pages(a.log.With("component", "ui")),
 		ProblemPage: ui.ProblemPage(a.log.With("component", "ui")),
+		Authorities: a.keyring.APIAuthorities,
+		IssueCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return a.issueAPICertificate(hello, a.settings.current.Load())
+		},
 	})
 	if err != nil {
 		return err
 	}
 
+	a.settings.current.Store(new(a.files.StartSettings()))
 	a.useTLSFiles(a.settings.listen.TLS)
 
 	// Also serve the HTTP API of the older Python version of Saltpeter.
 	pythonapi.Mount(pythonapi.Config{
 		Server:  a.api,
-		Node:    a.apiBackend,
 		Version: buildinfo.Version(),
 		Built:   buildinfo.BuildTime(),
 		Log:     a.log.With("component", "pythonapi"),
@@ -118,16 +124,16 @@ func (a *App) createAPIServer(socketGroupID int) error {
 
 // newCertificateMetrics returns the metrics for the status of the API's TLS certificate.
 func (a *App) newCertificateMetrics() []prometheus.Collector {
-	// TLS may be turned off during a scrape.
+	// The setting may be removed during a scrape.
 	status := func() *api.Certificate { return cmp.Or(a.api.Certificate(), &api.Certificate{}) }
 	expiry := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_api_certificate_expiry_timestamp_seconds",
-		Help: "When the API certificate expires; 0 if none can be used. Absent without TLS.",
+		Help: "When the API certificate expires; 0 if none can be used. Absent without api_tls_cert.",
 	}, func() float64 { return millisToSeconds(int64(status().Until)) })
 
 	warnings := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_api_certificate_warnings",
-		Help: "1 if the API certificate expires soon or can't be used. Absent without TLS.",
+		Help: "1 if the API certificate expires soon or can't be used. Absent without api_tls_cert.",
 	}, func() float64 {
 		if hasProblem := status().Level != ""; hasProblem {
 			return 1
@@ -137,7 +143,7 @@ func (a *App) newCertificateMetrics() []prometheus.Collector {
 	return []prometheus.Collector{expiry, warnings}
 }
 
-// apiTLSFiles returns the paths of the API's certificate and key, or nil if the API uses plain HTTP.
+// apiTLSFiles returns the paths of the API's certificate and key, or nil if the cluster issues it.
 func apiTLSFiles(settings *saltpeter.Settings) *api.TLSFiles {
 	if settings.APITLSCert == "" {
 		return nil
@@ -160,14 +166,14 @@ func (a *App) newReachRecorder() *reach.Recorder {
 
 // openGateway creates the gateway, which is the server that the wrappers on the machines connect to.
 func (a *App) openGateway() error {
-	tls, err := a.keyring.GatewayServerTLS()
+	tlsConfig, err := a.keyring.GatewayServerTLS()
 	if err != nil {
 		return fmt.Errorf("make wrapper certificates: %w", err)
 	}
 	cfg := wsgateway.Config{
 		Cluster:    a.membership.ClusterID,
 		Node:       a.opts.Node.Name,
-		TLS:        tls,
+		TLS:        tlsConfig,
 		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills},
 		Contact:    a.node.UsableLeaderContact,
 		Tokens:     a.launchKeys,

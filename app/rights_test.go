@@ -68,7 +68,7 @@ var expectedRights = slices.Concat(
 		summaries/machines/{machine} summaries/runs summaries/failed-runs summaries/departures summaries/failures
 		summaries/maintenance summaries/config summaries/timeline summaries/plan coverage/{scope}/{name} status version
 		events notifications config config/history auth/me maintenance maintenance/{scope} maintenance/{scope}/{name}
-		coverage/{scope} cluster cluster/health`),
+		coverage/{scope} cluster cluster/health cluster/ca`),
 	readCases(admin, "/api/v1/", "tokens snapshot"),
 	[]rightsCase{
 		{weakest: anyone, route: "GET /ui/static/{version}/{file}", refusal: 404},
@@ -183,6 +183,7 @@ func (r *rightsRig) send(origin server.Origin, token, request, body string) *htt
 	defer cancel()
 	method, path, _ := strings.Cut(request, " ")
 	req := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
+	req.Host = "localhost"
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -81,11 +81,12 @@ func TestTLSSettingsApplyAtOnce(t *testing.T) {
 		await.True(t, fmt.Sprint("the API to serve certificate ", want), func() bool {
 			conn, err := tls.Dial("tcp", a.listenAddrs.API[0], &tls.Config{InsecureSkipVerify: true})
 			if err != nil {
-				_, isPlain := err.(tls.RecordHeaderError)
-				return isPlain && want == 0
+				return false
 			}
 			defer conn.Close()
-			return conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64() == want
+			cert := conn.ConnectionState().PeerCertificates[0]
+			isClusters := strings.HasPrefix(cert.Issuer.CommonName, "Saltpeter CA")
+			return cert.SerialNumber.Int64() == want || (want == 0 && isClusters)
 		})
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -15,9 +16,10 @@ const settingsCheckInterval = 5 * time.Second
 
 // appliedSettings tracks how far a node has applied the settings that depend on its host.
 type appliedSettings struct {
-	listen  listenSettings // in use; once the node runs, only watchSettings may access it
-	changed chan struct{}  // wakes watchSettings; capacity 1
-	probeMu sync.Mutex     // keeps two checks from opening the same port at once
+	listen  listenSettings                     // in use; once the node runs, only watchSettings may access it
+	current atomic.Pointer[saltpeter.Settings] // as last applied
+	changed chan struct{}                      // wakes watchSettings; capacity 1
+	probeMu sync.Mutex                         // keeps two checks from opening the same port at once
 
 	warningsMu sync.Mutex
 	warnings   []saltpeter.Problem
@@ -66,6 +68,7 @@ func (a *App) settingsForThisNode() *saltpeter.Settings {
 }
 
 func (a *App) applySettings(s *saltpeter.Settings) {
+	a.settings.current.Store(s)
 	warnings := a.checkSettings(s)
 
 	// Unusable files would lock out the client that sends the correction. The API server watches the files in use.
@@ -89,7 +92,7 @@ func (a *App) applySettings(s *saltpeter.Settings) {
 	a.settings.warnings = warnings
 }
 
-// useTLSFiles switches the API to the given certificate, or to plain HTTP if files is empty.
+// useTLSFiles switches the API to the given certificate, or to the cluster's if files is empty.
 func (a *App) useTLSFiles(files api.TLSFiles) {
 	a.settings.listen.TLS = files
 	metrics := a.newCertificateMetrics()

@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"slices"
@@ -27,6 +28,7 @@ type startupProgressServer struct {
 	percentRead atomic.Int32       // how much of the configuration has been read; set by the code that loads it
 	sockets     *listenSocketCache // nil disables the server
 	log         *slog.Logger
+	issue       func(*tls.ClientHelloInfo, *saltpeter.Settings) (*tls.Certificate, error)
 	listenAddrs config.ListenerAddresses
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
@@ -35,7 +37,9 @@ type startupProgressServer struct {
 // startProgressServer starts a startupProgressServer on the addresses that the node used the last time it ran. If the
 // node has never run, the server uses only the unix socket and any explicitly configured API port.
 func (a *App) startProgressServer() *startupProgressServer {
-	s := &startupProgressServer{sockets: a.opts.socketCache, log: a.log.With("component", "api")}
+	s := &startupProgressServer{
+		sockets: a.opts.socketCache, log: a.log.With("component", "api"), issue: a.issueAPICertificate,
+	}
 	if a.opts.Seams.Listen != nil { // a test has replaced the network
 		s.sockets = nil
 	}
@@ -61,6 +65,9 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 
 	srv := server.NewStartupPlaceholder(s.nodeStartingError, server.Config{
 		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
+		IssueCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return s.issue(hello, settings)
+		},
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
 		const markInUse = false // the socket stays open only if the real API server takes it over

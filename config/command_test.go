@@ -22,33 +22,32 @@ func problemsAtPath(r *Result, path string) string {
 
 func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
 	const warningFormat = "warning: contains %s, which the command gets literally: " +
-		"nothing in env is expanded (set it in the command: export V=\"%s\"; …)"
-	const elided = "…"
-	for value, want := range map[string][2]string{
-		"$HOME/bin:$PATH":           {"$HOME", "$HOME/bin:$PATH"},
-		"/opt/bin:${PATH}":          {"$PATH", "/opt/bin:${PATH}"},
-		"~/backup":                  {"~", "$HOME/backup"},
-		"%h/backup":                 {"%h", "$HOME/backup"},
-		"/opt/bin:~/bin":            {"~", "/opt/bin:$HOME/bin"},
-		"$OTHER":                    {"$OTHER", elided},
-		"-Xmx1g -Dhome=${HOME:-/}":  {"$HOME", elided},
-		"run $SP_JOB_NAME":          {"$SP_JOB_NAME", elided},
-		"at most ${SP_TIMEOUT}s":    {"$SP_TIMEOUT", elided},
-		"$DATA/x":                   {"a variable", elided},
-		"$(cat /run/password)":      {"a command", elided},
-		"backup-`date +%F`.tar":     {"a command", elided},
-		"pa$$word":                  {},
-		"p$a/b:$1$c":                {},
-		"$2y$10$abcdefgh/ijklm.nop": {},
-		"{HOME} ~user %H:%M ~":      {},
-		"${time} ${level}":          {},
-		"a `b` c":                   {},
-		"5$":                        {},
+		"nothing in env is expanded (set it in the command: export V=\"…\"; …)"
+	for value, want := range map[string]string{
+		"$HOME/bin:$PATH":           "$HOME",
+		"/opt/bin:${PATH}":          "$PATH",
+		"~/backup":                  "~",
+		"%h/backup":                 "%h",
+		"/opt/bin:~/bin":            "~",
+		"$OTHER":                    "$OTHER",
+		"-Xmx1g -Dhome=${HOME:-/}":  "$HOME",
+		"run $SP_JOB_NAME":          "$SP_JOB_NAME",
+		"at most ${SP_TIMEOUT}s":    "$SP_TIMEOUT",
+		"$DATA/x":                   "a variable",
+		"$(cat /run/password)":      "a command",
+		"backup-`date +%F`.tar":     "a command",
+		"pa$$word":                  "",
+		"p$a/b:$1$c":                "",
+		"$2y$10$abcdefgh/ijklm.nop": "",
+		"{HOME} ~user %H:%M ~":      "",
+		"${time} ${level}":          "",
+		"a `b` c":                   "",
+		"5$":                        "",
 	} {
 		r := loadYAML("j: {schedule: never, targets: a, command: b, env: {OTHER: x, V: '" + value + "'}}\n")
 		got, expected := problemsAtPath(r, "j.env.V"), ""
-		if want[0] != "" {
-			expected = fmt.Sprintf(warningFormat, want[0], want[1])
+		if want != "" {
+			expected = fmt.Sprintf(warningFormat, want)
 		}
 		if got != expected {
 			t.Errorf("%s:\ngot  %s\nwant %s", value, got, expected)

@@ -65,7 +65,7 @@ func readJob(
 		Written: f.val.toJSON(),
 	}
 	r := jobReader{mapReader: newMapReader(rep, f.val, f.name), job: job}
-	r.owner = &textOwner{f.name, job.Written, len(missingKeys(f.val, requiredScheduleFields...)) == 0}
+	r.owner = &textOwner{f.name, &job.Written, len(missingKeys(f.val, requiredScheduleFields...)) == 0}
 	rep.detectLegacyConfig(f.val)
 
 	// Read the job's schedule, command and targets. Keep the steps in order: later ones use what earlier ones read.

@@ -38,9 +38,9 @@ type parsedFile struct {
 }
 
 // parseFile parses one configuration file and splits it into sections and jobs.
-func parseFile(f File, isUntrusted bool) *parsedFile {
+func (c *parseCache) parseFile(f File) *parsedFile {
 	p := &parsedFile{data: f.Data}
-	p.isUntrusted = isUntrusted
+	p.isUntrusted, p.done = c.isUntrusted, c.done
 	p.parse(f)
 	return p
 }
@@ -253,6 +253,7 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 			break
 		}
 		l.guard.setCurrentFile(entry.key.src.name)
+		entry.report.isUntrusted, entry.report.done = l.isUntrusted, l.done
 		entry.readJobIfNotCached(settings, schedules)
 		cache.reportProgress(i+1, len(l.entries), percentAlreadyDone)
 

@@ -14,9 +14,9 @@ import (
 
 // textOwner is the job, or the settings, to which the keys of a mapping belong.
 type textOwner struct {
-	path     string // the job's name, or configKey
-	written  json.RawMessage
-	isPython bool // the job has the Python Saltpeter's format
+	path     string           // the job's name, or configKey
+	written  *json.RawMessage // a preview masks a job before it compares
+	isPython bool             // the job has the Python Saltpeter's format
 }
 
 // hasNewText reports whether one of the keys has another value than in the active configuration. A key may be a path,
@@ -33,8 +33,9 @@ func (o *textOwner) hasNewText(active *activeConfig, keys []string) bool {
 		}
 		before = job.Written
 	}
-	differs := func(key string) bool { return !bytes.Equal(writtenValue(before, key), writtenValue(o.written, key)) }
-	return slices.ContainsFunc(keys, differs)
+	return slices.ContainsFunc(keys, func(key string) bool {
+		return !bytes.Equal(writtenValue(before, key), writtenValue(*o.written, key))
+	})
 }
 
 func writtenValue(written json.RawMessage, path string) json.RawMessage {

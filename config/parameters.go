@@ -33,6 +33,9 @@ func (r jobReader) readParameters() {
 
 	r.job.Parameters = make(map[string]string, len(f.val.fields))
 	for _, param := range f.val.fields {
+		if r.mustStop() {
+			return
+		}
 		r.readParameter(param)
 	}
 	r.checkParameterDefaults(f)
@@ -68,11 +71,21 @@ func (r jobReader) readParameter(param yamlField) {
 			param.val.describe())
 	case err != nil:
 		r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
-	case hasDefault && !pattern.MatchString(defaultValue):
+	case hasDefault && !r.isTooSlowToMatch(param.val.text, defaultValue) && !pattern.MatchString(defaultValue):
 		r.errorf(param.pos(), path, "change one of them", "does not match the default in env")
 	default:
 		r.job.Parameters[param.name] = param.val.text
 	}
+}
+
+// isTooSlowToMatch reports whether untrusted files could keep a core busy with a pattern. Only a push then checks it.
+func (r jobReader) isTooSlowToMatch(pattern, text string) bool {
+	const maxRepeat, maxSteps = 1000, 100_000_000
+	steps := len(pattern) * len(text)
+	if strings.Contains(pattern, "{") {
+		steps *= maxRepeat
+	}
+	return r.isUntrusted && steps > maxSteps
 }
 
 // isReservedVariable reports whether name is an environment variable that can't be a job parameter.

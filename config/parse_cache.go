@@ -15,7 +15,8 @@ type parseCache struct {
 	settings *settingsWithJobDefaults // the settings with which the cached jobs were read
 	progress func(percent int)        // optional callback for the progress of a load
 
-	isUntrusted bool // see ParseUntrusted
+	isUntrusted bool            // see ParseUntrusted
+	done        <-chan struct{} // see ParseUntil
 }
 
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
@@ -31,7 +32,7 @@ func (c *parseCache) parseAndValidate(
 		today:              time.Now().UTC().Format(time.DateOnly),
 		mayHideMaintenance: hasUnreadableFiles, // an unreadable file may have a maintenance section
 	}
-	l.isUntrusted = c.isUntrusted
+	l.isUntrusted, l.done = c.isUntrusted, c.done
 	for _, p := range readProblems {
 		l.addProblem(p)
 	}
@@ -46,7 +47,7 @@ func (c *parseCache) parseAndValidate(
 		watchdog.setCurrentFile(f.Name) // so that a timeout or a panic can be blamed on this file
 		parsed := c.files[f.Name]
 		if parsed == nil || !bytes.Equal(parsed.data, f.Data) {
-			parsed = parseFile(f, c.isUntrusted)
+			parsed = c.parseFile(f)
 		}
 		parsedFiles[f.Name] = parsed
 		l.addFile(parsed)

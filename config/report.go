@@ -31,10 +31,11 @@ type problemReport struct {
 	// runnerNotes is for [Result.RunnerNotes].
 	runnerNotes []saltpeter.Problem
 
-	errorCount      int  // includes duplicate and suppressed errors
-	suggestionCount int  // number of "did you mean" searches so far
-	isLegacy        bool // the files seem to be written for this program's predecessor, the Python Saltpeter
-	isUntrusted     bool // the files must not make this host look up a path or a name
+	errorCount      int             // includes duplicate and suppressed errors
+	suggestionCount int             // number of "did you mean" searches so far
+	isLegacy        bool            // the files seem to be written for this program's predecessor, the Python Saltpeter
+	done            <-chan struct{} // closed when the result is no longer needed; may be nil
+	isUntrusted     bool            // the files must not make this host look up a path or a name
 	usage           untrustedUsage
 }
 

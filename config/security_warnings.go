@@ -20,8 +20,8 @@ func (r settingsReader) warnInsecureSettings() {
 
 	if f, ok := r.lookUpKey("api_read"); ok && s.APIRead == "open" && r.apiListensBeyondLoopback() {
 		r.warn(f, "remove api_read, and give people tokens",
-			"anyone who can reach port %d can read commands, their variables and their output: "+
-				"api_ws opens it to the network", s.APIPort)
+			"anyone who can reach port %d can read commands and their output: api_ws opens it to the network",
+			s.APIPort)
 	}
 
 	if f, ok := r.lookUpKey("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
@@ -62,7 +62,7 @@ func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 		warn("auth: none", "start commands on all machines")
 	}
 	if s.APIRead == "open" {
-		warn("api_read: open", "read commands, their variables and their output")
+		warn("api_read: open", "read commands and their output")
 	}
 	return warnings
 }

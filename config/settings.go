@@ -75,7 +75,7 @@ func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) 
 
 	r := settingsReader{newMapReader(&l.problemReport, section, configKey), s}
 	s.Written = section.toJSON()
-	r.owner = &textOwner{path: configKey, written: s.Written}
+	r.owner = &textOwner{path: configKey, written: (*json.RawMessage)(&s.Written)}
 	l.detectLegacyConfig(section)
 	r.readAll()
 	s.calendars = l.readCalendars(r.mapReader)

@@ -72,7 +72,7 @@ func TestParseUntrustedLooksUpNoPath(t *testing.T) {
 	os.Chmod(path, 0o644)
 	files := []File{{Name: "a.yaml", Data: []byte("saltpeter_notify: {ops: {webhook_file: " + path + "}}")}}
 
-	trusted, untrusted := Parse(files).String(), ParseUntrusted(files).String()
+	trusted, untrusted := Parse(files).String(), ParseUntrusted(t.Context(), files).String()
 
 	if !strings.Contains(trusted, "chmod") || strings.Contains(untrusted, "chmod") {
 		t.Errorf("want the file's mode only in the first:\n%s\n%s", trusted, untrusted)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,9 +30,14 @@ const (
 	jobBytes       = 1024
 )
 
-// ParseUntrusted is like [Parse], but looks up none of the paths and host names in the files. The result then reveals
-// nothing about this host, but must not be activated. Its problems are limited in number.
-func ParseUntrusted(files []File) *Result {
+// ParseUntil is like [Parse], but stops early when ctx is done. The caller must then discard the result.
+func ParseUntil(ctx context.Context, files []File) *Result {
+	return (&parseCache{done: ctx.Done()}).parse(files)
+}
+
+// ParseUntrusted is like [ParseUntil], but looks up none of the paths and host names in the files. The result then
+// reveals nothing about this host, but must not be activated. Its problems are limited in number.
+func ParseUntrusted(ctx context.Context, files []File) *Result {
 	samples := slices.Clone(files)
 	hasSample := false
 	values := 0
@@ -52,11 +58,11 @@ func ParseUntrusted(files []File) *Result {
 
 	// The parser needs about 50 times a file's size before it returns anything.
 	if hasSample {
-		if result := (&parseCache{isUntrusted: true}).parse(samples); result.isCutShort {
+		if result := (&parseCache{isUntrusted: true, done: ctx.Done()}).parse(samples); result.isCutShort {
 			return result
 		}
 	}
-	return (&parseCache{isUntrusted: true}).parse(files)
+	return (&parseCache{isUntrusted: true, done: ctx.Done()}).parse(files)
 }
 
 // estimateValues returns an upper limit for the number of keys and values in YAML text.
@@ -146,7 +152,12 @@ func (r *problemReport) addExpansion(file string, bytes int) {
 	}
 }
 
-// mustStop reports whether untrusted files have errors, and are not worth reading further.
+// mustStop reports whether nobody waits for the result, or untrusted files have too many errors to read on.
 func (r *problemReport) mustStop() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+	}
 	return r.isUntrusted && (r.usage.errors > maxUntrustedMessageBytes || r.usage.expansion > maxUntrustedExpansion)
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -30,7 +31,7 @@ func TestUntrustedFilesGetFewMessagesAndTheSameVerdict(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			files := []File{{"a.yaml", []byte(text)}}
 
-			got, full := ParseUntrusted(files), Parse(files)
+			got, full := ParseUntrusted(t.Context(), files), Parse(files)
 
 			if len(got.Problems) > n/3 || !strings.Contains(got.String(), "further problems are not shown") {
 				t.Errorf("got %d of %d problems, want fewer and a notice", len(got.Problems), len(full.Problems))
@@ -55,7 +56,7 @@ func TestUntrustedFilesShareOneLimitOnExpansion(t *testing.T) {
 		files = append(files, File{fmt.Sprint(i, ".yaml"), []byte(text)})
 	}
 
-	r := ParseUntrusted(files)
+	r := ParseUntrusted(t.Context(), files)
 
 	if r.Counts.Errors != 1 || len(r.Jobs) > 20_000 || !strings.Contains(r.String(), "expand to more than 256") {
 		t.Errorf("read %d jobs: %s", len(r.Jobs), r.Summary())
@@ -69,7 +70,7 @@ func TestUntrustedFileMayEndWithWhatItsJobsNeed(t *testing.T) {
 	} {
 		text := repeatNumbered("j%d: {targets: a, command: c, "+job+"}\n", 8000) + end
 
-		if r := ParseUntrusted([]File{{"a.yaml", []byte(text)}}); !r.OK() || len(r.Jobs) < 8000 {
+		if r := ParseUntrusted(t.Context(), []File{{"a.yaml", []byte(text)}}); !r.OK() || len(r.Jobs) < 8000 {
 			t.Errorf("%s: got %s", job, r.Summary())
 		}
 	}
@@ -83,7 +84,7 @@ func TestUntrustedFaultyFileIsNotReadToItsEnd(t *testing.T) {
 		files := []File{{"a.yaml", []byte(text)}}
 		var r *Result
 
-		allocations := testing.AllocsPerRun(1, func() { r = ParseUntrusted(files) })
+		allocations := testing.AllocsPerRun(1, func() { r = ParseUntrusted(t.Context(), files) })
 
 		if r.OK() || allocations > 1_000_000 {
 			t.Errorf("%s: got %s after %.0f allocations", name, r.Summary(), allocations)
@@ -103,5 +104,25 @@ func BenchmarkLoadJSON(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestParseStopsWhenNobodyWaits(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	files := []File{{"a.yaml", []byte("j: {schedule: never, targets: a, command: b}")}}
+
+	if got := len(ParseUntrusted(ctx, files).Jobs) + len(ParseUntil(ctx, files).Jobs); got != 0 {
+		t.Errorf("%d jobs were read, want none", got)
+	}
+}
+
+func TestUntrustedFilesGetNoSlowCheckOfDefault(t *testing.T) {
+	for size, isChecked := range map[int]bool{10: true, 50_000: false} {
+		text := "j: {schedule: never, targets: a, command: b, parameters: {N: 'x{1000}'}, env: {N: " +
+			strings.Repeat("a", size) + "}}"
+		if r := ParseUntrusted(t.Context(), []File{{"a.yaml", []byte(text)}}); r.OK() == isChecked {
+			t.Errorf("a wrong default of %d bytes: %v", size, r.Problems)
+		}
 	}
 }

@@ -31,6 +31,9 @@ func (r settingsReader) readWebSettings() {
 	}
 	r.readPublicURL()
 	r.readTLSFiles()
+	if f, ok := r.lookUpKey("trust_network"); ok && f.val.kind != kindBool { // see Settings.TrustsNetwork
+		r.reportError(f, "write true or false, without quotes", "is neither true nor false")
+	}
 	r.readOIDC()
 }
 

@@ -72,8 +72,7 @@ func maintenanceAt(view summary.View, nowMillis int64) maintenanceStatus {
 	return status
 }
 
-// jobInLegacyFormat returns a job's definition as the user wrote it, and fills in the keys that the old UI expects. It
-// masks the heartbeat URL and the values of environment variables.
+// jobInLegacyFormat returns a job's definition as the user wrote it, and fills in the keys that the old UI expects.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 	// The old UI shows the seven schedule fields even if the user wrote the schedule in another form.
 	out := map[string]any{
@@ -95,11 +94,6 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 
 	if _, written := out["heartbeat_url"]; written { // anyone who has the URL can report a success
 		out["heartbeat_url"] = settingsview.Mask
-	}
-	if env, ok := out["env"].(map[string]any); ok {
-		for name := range env {
-			env[name] = settingsview.Mask
-		}
 	}
 	return out
 }

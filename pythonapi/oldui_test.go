@@ -45,7 +45,7 @@ func startServer(t *testing.T, n *apitest.Node) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pythonapi.Mount(pythonapi.Config{Server: s, Node: n, Version: "1.2.3", Built: n.Now(), Now: n.Now})
+	pythonapi.Mount(pythonapi.Config{Server: s, Version: "1.2.3", Built: n.Now(), Now: n.Now})
 	srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 	t.Cleanup(srv.Close)
 	return srv.URL

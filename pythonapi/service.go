@@ -12,6 +12,7 @@ package pythonapi
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"log/slog"
 	"net/http"
@@ -27,7 +28,6 @@ import (
 // Config holds the dependencies of the routes that [Mount] adds. All fields except Log and Now are required.
 type Config struct {
 	Server  *server.Server
-	Node    server.Node
 	Version string
 	Built   time.Time // build time of this binary
 	Log     *slog.Logger
@@ -46,6 +46,7 @@ const (
 // legacyAPIService serves the routes of the Python Saltpeter on one node.
 type legacyAPIService struct {
 	Config
+	Node server.Node // as a viewer may read it, whoever asks
 
 	statusMu sync.Mutex
 	status   *statusSnapshot // the newest status, shared by all connections
@@ -53,7 +54,7 @@ type legacyAPIService struct {
 
 // Mount adds the routes of the Python Saltpeter to cfg.Server.
 func Mount(cfg Config) {
-	s := &legacyAPIService{Config: cfg}
+	s := &legacyAPIService{Config: cfg, Node: cfg.Server.ViewersNode()}
 	s.Log = cmp.Or(s.Log, slog.New(slog.DiscardHandler))
 	if s.Now == nil {
 		s.Now = time.Now
@@ -127,7 +128,15 @@ func (s *legacyAPIService) callRouteHandler(
 	if err != nil {
 		return nil, err
 	}
-	return route.handle(r, pageReq)
+	if route.need != server.NeedRead {
+		return route.handle(r, pageReq)
+	}
+	var response any
+	err = pageReq.InTurn(r.Context(), func(ctx context.Context) (err error) {
+		response, err = route.handle(r.WithContext(ctx), pageReq)
+		return err
+	})
+	return response, err
 }
 
 // sendError sends err as JSON in the Python Saltpeter's format. The HTTP status is the one that the current API would

@@ -41,7 +41,14 @@ func (c *browserConn) sendTimeline(ctx context.Context, req *timelineRequest) er
 		return err
 	}
 
-	events := collectTimelineEvents(ctx, view, from, to)
+	var events []timelineEvent
+	err = c.pageReq.InTurn(ctx, func(ctx context.Context) error {
+		events = collectTimelineEvents(ctx, view, from, to)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	slices.SortStableFunc(events, func(a, b timelineEvent) int { return strings.Compare(a.Time, b.Time) })
 	return c.send(ctx, map[string]any{"timeline": map[string]any{"id": req.ID, "content": events}})
 }

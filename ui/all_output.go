@@ -40,7 +40,10 @@ func buildAllOutputPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	compareCtx, cancel := context.WithTimeout(ctx, outputGroupTimeout)
 	defer cancel()
-	groups := p.state.OutputGroups(compareCtx, run)
+	groups, err := p.state.OutputGroups(compareCtx, run)
+	if err != nil {
+		return "", nil, err
+	}
 
 	data := &allOutputData{Run: summary.RunOf(run), Pages: max((len(groups)+outputsPerPage-1)/outputsPerPage, 1)}
 	data.Page = int(min(max(p.numberParam("page"), 1), int64(data.Pages)))

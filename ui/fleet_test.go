@@ -94,18 +94,6 @@ func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	v.View.Jobs(after, yield)
 }
 
-func (v countingView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
-	return v.View.(interface {
-		Retries(int64, int) ([]uint64, int64)
-	}).Retries(nowMillis, limit)
-}
-
-func (v countingView) InactiveJobs(yield func(name, group string)) {
-	v.View.(interface {
-		InactiveJobs(func(name, group string))
-	}).InactiveJobs(yield)
-}
-
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
 // waiting, b busy, n not started, c canceled and s started.
 func (f *fakeFleet) addRun(

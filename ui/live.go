@@ -140,7 +140,8 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 			continue
 		}
 		numbers := newLineNumberer(buildURL("", "machine", machine))
-		if numbers.resumeAt(r.Context(), stored, offset) != nil {
+		resume := func(ctx context.Context) error { return numbers.resumeAt(ctx, stored, offset) }
+		if s.pageReq.InTurn(r.Context(), resume) != nil {
 			continue
 		}
 		s.outputs = append(s.outputs, &streamedMachineOutput{

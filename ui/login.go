@@ -13,10 +13,11 @@ import (
 
 // loginData is the template data of the sign-in page.
 type loginData struct {
-	BackURL string       // page to return to after signing in
-	Problem *api.Problem // why signing in failed, or nil
-	SSOURL  string       // starts single sign-on; empty if that is not configured
-	Who     *api.Who     // the current user, or nil if the visitor has no role
+	BackURL   string       // page to return to after signing in
+	Problem   *api.Problem // why signing in failed, or nil
+	SecureURL string       // the sign-in page with TLS; if it is set, this page must not ask for a token
+	SSOURL    string       // starts single sign-on; empty if that is not configured
+	Who       *api.Who     // the current user, or nil if the visitor has no role
 }
 
 // ssoPathPrefix is the URL prefix for single sign-on. The API serves these URLs, even though they begin with /ui/.
@@ -32,9 +33,18 @@ func (u *UI) ssoURL(ctx context.Context, returnURL string) string {
 	return buildURL(signInURL, "next", returnURL)
 }
 
+func (u *UI) secureLoginURL(w http.ResponseWriter, r *http.Request, back string) string {
+	base := u.apiServer.SignInElsewhere(w, r, u.origin)
+	if base == "" {
+		return ""
+	}
+	return buildURL(base+"/ui/login", "back", back)
+}
+
 func (u *UI) showLogin(w http.ResponseWriter, r *http.Request) {
 	back := safeRedirectURL(r.URL.Query().Get("back"))
 	data := &loginData{BackURL: back, SSOURL: u.ssoURL(r.Context(), back)}
+	data.SecureURL = u.secureLoginURL(w, r, back)
 	if pageReq, err := u.apiServer.AuthorizePage(w, r, u.origin, server.NeedRead); err == nil {
 		if who := pageReq.Caller(); who.Role != "" {
 			data.Who = &who
@@ -49,15 +59,19 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	token := strings.TrimSpace(r.PostFormValue("token"))
 
 	var err error
-	if api.IsSecret(token) {
+	secureURL := u.secureLoginURL(w, r, back)
+	switch {
+	case secureURL != "":
+		err = saltpeter.Errorf(saltpeter.CodeForbidden, "your token has crossed the network unencrypted: replace it")
+	case api.IsSecret(token):
 		err = u.apiServer.SignIn(w, r, token)
-	} else {
+	default:
 		err = saltpeter.Errorf(saltpeter.CodeUnauthenticated,
 			"that is not a token: a token begins with sp_ and has 51 characters")
 	}
 	if err != nil {
 		problem := api.NewProblem(err)
-		data := &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)}
+		data := &loginData{BackURL: back, Problem: &problem, SecureURL: secureURL, SSOURL: u.ssoURL(r.Context(), back)}
 		u.sendStandalonePage(w, r, problem.Status, "Sign in", "login", data)
 		return
 	}

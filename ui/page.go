@@ -66,7 +66,15 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 
 // render builds and renders the page's view: the navigation bar and the content, without the surrounding HTML document.
 // The caller must have set p.state. If build fails, the view shows the error, unless the request was canceled.
-func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
+func (p *page) render(ctx context.Context, build pageBuilder) (v *renderedView, err error) {
+	err = p.pageReq.InTurn(ctx, func(ctx context.Context) (err error) {
+		v, err = p.renderNow(ctx, build)
+		return err
+	})
+	return v, err
+}
+
+func (p *page) renderNow(ctx context.Context, build pageBuilder) (*renderedView, error) {
 	p.Frame = p.state.PageHeaderStatus(ctx, p.Group)
 	p.now = p.inUserZone(p.Frame.Now)
 
@@ -74,10 +82,10 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, er
 	templateName, data, err := build(ctx, p)
 	p.UnknownGroup = p.findUnknownGroup(ctx)
 	status := cmp.Or(p.errorStatus, http.StatusOK)
+	if errors.Is(ctx.Err(), context.Canceled) { // the data may be incomplete
+		return nil, ctx.Err()
+	}
 	if err != nil {
-		if errors.Is(err, context.Canceled) {
-			return nil, err
-		}
 		problem := api.NewProblem(err)
 		templateName = "problem"
 		data = problem

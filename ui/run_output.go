@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/grep"
@@ -62,7 +63,7 @@ func (p *page) selectMachine(ctx context.Context, data *runData, runID, requeste
 	}
 	panel, err := p.buildMachinePanel(ctx, runID, name)
 	if err != nil {
-		if requested == "" {
+		if requested == "" && saltpeter.CodeOf(err) != saltpeter.CodeTooMany && ctx.Err() == nil {
 			return nil // the user asked for no machine, so show the page without one
 		}
 		return err
@@ -108,13 +109,25 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 		return panel, nil
 	}
 
-	err = p.renderPanelOutput(ctx, panel, newOutputSnapshot(stored))
-	return panel, err
+	query := p.r.URL.Query()
+	panel.Search = query.Get("find")
+	if !strings.Contains(name, query.Get("q")) { // otherwise the user has asked for a machine
+		panel.Search = cmp.Or(panel.Search, query.Get("q"))
+	}
+	const ignoreCase = true
+	pattern, _ := grep.Compile(panel.Search, query.Get("regexp") != "", ignoreCase) // nil without a search
+	render := func() error { return p.renderPanelOutput(ctx, panel, newOutputSnapshot(stored), pattern) }
+	if pattern == nil {
+		return panel, render()
+	}
+	return panel, p.state.SearchWith(ctx, pattern, render)
 }
 
 // renderPanelOutput chooses and renders the panel's window. The parameters "before" and "after" are offsets, and page
 // through the output. Otherwise the window shows the first hit at or after "line", or else the end.
-func (p *page) renderPanelOutput(ctx context.Context, panel *machinePanel, stored summary.Output) (err error) {
+func (p *page) renderPanelOutput(
+	ctx context.Context, panel *machinePanel, stored summary.Output, pattern *grep.Pattern,
+) (err error) {
 	query := p.r.URL.Query()
 	name := panel.Machine.Machine
 	panelURL := func(params ...string) string {
@@ -122,12 +135,7 @@ func (p *page) renderPanelOutput(ctx context.Context, panel *machinePanel, store
 		return buildURL(runURL(panel.Run), append(params, "regexp", query.Get("regexp"))...)
 	}
 	numbers := newLineNumberer(buildURL("", "machine", name))
-	panel.Search = query.Get("find")
-	if !strings.Contains(name, query.Get("q")) { // otherwise the user has asked for a machine
-		panel.Search = cmp.Or(panel.Search, query.Get("q"))
-	}
-	const ignoreCase = true
-	numbers.pattern, _ = grep.Compile(panel.Search, query.Get("regexp") != "", ignoreCase) // nil without a search
+	numbers.pattern = pattern
 
 	before, after := p.numberParam("before"), p.numberParam("after")
 	panel.Line = p.numberParam("line")

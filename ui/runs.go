@@ -3,12 +3,12 @@ package ui
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
 // The Runs page searches the run history, from newest to oldest. It has two views: "list" shows the matching runs, and
@@ -56,12 +56,12 @@ type runListData struct {
 	ContinueURL            string        // URL that the browser loads automatically to continue the search, or ""
 	HistoryFrom            api.Time      // when the stored history begins
 	Unknown                []unknownNameNote
-	RemovedJobs            []string       // jobs in the filter that no longer exist
-	OtherFailuresURL       string         // set if no run is in the state "failed", but others were unsuccessful
-	JobNames, MachineNames []string       // names that the form suggests
-	Problem                string         // why the search is invalid
-	IsTextInvalid          bool           // Problem is about the search text
-	highlight              *regexp.Regexp // matches the search text in output lines
+	RemovedJobs            []string      // jobs in the filter that no longer exist
+	OtherFailuresURL       string        // set if no run is in the state "failed", but others were unsuccessful
+	JobNames, MachineNames []string      // names that the form suggests
+	Problem                string        // why the search is invalid
+	IsTextInvalid          bool          // Problem is about the search text
+	highlight              *grep.Pattern // matches the search text in output lines
 }
 
 func buildRunListPage(ctx context.Context, p *page) (string, any, error) {

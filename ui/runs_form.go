@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/grep"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -44,13 +44,8 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 		r.Until = time.UnixMilli(search.UntilMillis).In(p.zone).Format(inputTimeLayout)
 	}
 
-	pattern := search.Text
-	if !search.Regexp {
-		pattern = regexp.QuoteMeta(search.Text)
-	}
-	if pattern != "" {
-		r.highlight, _ = regexp.Compile("(?i)" + pattern) // the search itself reports an invalid pattern
-	}
+	const ignoreCase = true
+	r.highlight, _ = grep.Compile(search.Text, search.Regexp, ignoreCase) // the search reports an invalid pattern
 	return search, err
 }
 

@@ -67,7 +67,7 @@ func (r *runListData) Highlight(line string) template.HTML {
 	var b strings.Builder
 	copied := 0 // number of bytes of line that have been written to b
 	if r.highlight != nil {
-		for _, match := range r.highlight.FindAllStringIndex(line, maxMatches) {
+		for _, match := range r.highlight.FindAll(line, maxMatches) {
 			start, end := match[0], match[1]
 			if start < end {
 				b.WriteString(template.HTMLEscapeString(line[copied:start]))

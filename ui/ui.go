@@ -16,6 +16,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
 )
@@ -25,7 +26,7 @@ type UI struct {
 	apiServer *server.Server
 	origin    server.Origin
 	log       *slog.Logger
-	snapshots stateSnapshotCache
+	snapshots map[saltpeter.Role]*stateSnapshotCache // each role reads a state with other secrets masked
 	cluster   clusterStateCache
 }
 
@@ -33,7 +34,10 @@ type UI struct {
 // API.
 func Pages(log *slog.Logger) func(*server.Server, server.Origin, http.Handler) http.Handler {
 	return func(s *server.Server, origin server.Origin, next http.Handler) http.Handler {
-		return (&UI{apiServer: s, origin: origin, log: log}).routePages(next)
+		snapshots := map[saltpeter.Role]*stateSnapshotCache{
+			saltpeter.RoleViewer: {}, saltpeter.RoleOperator: {}, saltpeter.RoleAdmin: {},
+		}
+		return (&UI{apiServer: s, origin: origin, log: log, snapshots: snapshots}).routePages(next)
 	}
 }
 

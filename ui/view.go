@@ -50,7 +50,7 @@ func (u *UI) renderCached(p *page, build pageBuilder) (*renderedView, error) {
 	groups := strings.Join(who.Groups, "\x00")
 	key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
 
-	snap, err := u.snapshots.get(p.r.Context(), lastWriteRaftIndex(p.r), p.pageReq.Summarizer)
+	snap, err := u.snapshots[p.pageReq.Role()].get(p.r.Context(), lastWriteRaftIndex(p.r), p.pageReq.Summarizer)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package ui
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
 
@@ -64,7 +65,7 @@ func (c *stateSnapshotCache) get(
 			c.mu.Unlock()
 			// Free the snapshot even if no later request replaces it. The delay exceeds its longest lifetime.
 			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
-			_, err := snap.compute(ctx, readState)
+			_, err := snap.compute(context.WithoutCancel(ctx), readState) // other requests may be waiting
 			return snap, err
 		}
 		c.mu.Unlock()
@@ -110,9 +111,14 @@ func (s *stateSnapshot) getOrRenderView(
 ) (*renderedView, error) {
 	s.mu.Lock()
 	entry := s.views[key]
-	if entry != nil && !entry.failed() {
+	for entry != nil && !entry.failed() {
 		s.mu.Unlock()
-		return entry.wait(ctx)
+		// If the request that renders the view ends, this one takes over.
+		if view, err := entry.wait(ctx); !errors.Is(err, context.Canceled) || ctx.Err() != nil {
+			return view, err
+		}
+		s.mu.Lock()
+		entry = s.views[key]
 	}
 
 	if len(s.views) >= maxCachedViews {
@@ -127,6 +133,10 @@ func (s *stateSnapshot) getOrRenderView(
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if entry.value != nil && entry.value.status == http.StatusTooManyRequests {
+			delete(s.views, key) // the node was only busy
+			return
+		}
 		s.slowestRender = max(s.slowestRender, time.Since(start))
 	}()
 	return entry.compute(ctx, render)
@@ -139,11 +149,10 @@ type future[T any] struct {
 	err   error
 }
 
-// compute calls build and stores the result. It ignores the cancellation of ctx, because other requests may be waiting
-// for the result.
+// compute calls build and stores the result.
 func (f *future[T]) compute(ctx context.Context, build func(context.Context) (T, error)) (T, error) {
 	defer close(f.done)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, renderTimeout)
 	defer cancel()
 	f.err = errors.New("building the page failed unexpectedly") // waiting callers get this error if build panics
 	f.value, f.err = build(ctx)

@@ -264,3 +264,7 @@ func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(saltpeter.
 		}
 	}
 }
+
+func (v *fakeStateView) Held(uint64) *saltpeter.Run { return nil }
+
+func (v *fakeStateView) StopsRollouts() bool { return true }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 )
 
 // Addr is the address of one node's API: either a URL or a Unix socket.
@@ -28,6 +29,22 @@ func (a Addr) baseURL() string {
 		return "http://saltpeter"
 	}
 	return a.URL
+}
+
+// isPrivate reports whether requests to the address are encrypted, or stay on this host.
+func (a Addr) isPrivate() bool {
+	u, err := url.Parse(a.URL)
+	return a.Socket != "" || (err == nil && (u.Scheme == "https" || api.IsLoopbackHost(u.Hostname())))
+}
+
+// trustHint tells how to trust the certificates that a cluster issues.
+const trustHint = "on a node: spctl cluster ca > saltpeter-ca.pem\n" +
+	"here, with a copy of that file: export SPCTL_CA_FILE=$PWD/saltpeter-ca.pem"
+
+func plainTokenError(a Addr) error {
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not encrypted, so the token was not sent", a.URL).
+		WithHint("use https%s\n%s\nif you trust your network instead: export SPCTL_TRUST_NETWORK=true",
+			strings.TrimPrefix(a.URL, "http"), trustHint)
 }
 
 // defaultPort is the port that the API listens on by default.
@@ -97,5 +114,5 @@ func parseHTTPAddr(text string) (Addr, error) {
 
 func invalidAddrError(text string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a node address", text).
-		WithHint("use http://IP:PORT or unix:///PATH; separate several with commas")
+		WithHint("use https://HOST:PORT or unix:///PATH; separate several with commas")
 }

@@ -28,6 +28,8 @@ type Config struct {
 	UserAgent string
 	// Token is the secret of an API token. If it is empty, requests are not authenticated.
 	Token string
+	// TrustNetwork allows sending the token to other hosts over plain HTTP.
+	TrustNetwork bool
 	// Stale allows a node to serve reads from its local state while there is no leader. Client.Stale reports when that
 	// has happened.
 	Stale bool
@@ -64,6 +66,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
+		if cfg.Token != "" && !cfg.TrustNetwork && !a.isPrivate() {
+			return nil, plainTokenError(a)
+		}
 		httpClient := &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}
 		c.nodes = append(c.nodes, &nodeClient{addr: a, http: httpClient})
 	}

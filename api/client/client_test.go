@@ -521,3 +521,19 @@ func TestParseAddrs(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenIsSentOnlyOverPrivateChannel(t *testing.T) {
+	for list, isPrivate := range map[string]bool{
+		"https://10.0.1.11:8888": true, "unix:///run/a.sock": true, "localhost": true, "127.0.0.2:1": true, "::1": true,
+		"http://10.0.1.11:8888": false, "salt-1": false, "127.0.0.1.example.org": false, "localhost,salt-1": false,
+	} {
+		addrs, _ := client.ParseAddrs(list)
+		_, withToken := client.New(client.Config{Addrs: addrs, Token: "t"})
+		_, withoutToken := client.New(client.Config{Addrs: addrs})
+		_, trusting := client.New(client.Config{Addrs: addrs, Token: "t", TrustNetwork: true})
+
+		if (withToken == nil) != isPrivate || withoutToken != nil || trusting != nil {
+			t.Errorf("%s: %v with a token, %v without, %v in a trusted network", list, withToken, withoutToken, trusting)
+		}
+	}
+}

@@ -28,6 +28,11 @@ func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
 	return getJSON[api.Health](ctx, c, "cluster/health")
 }
 
+// Authority returns the CA of the certificates that the cluster issues for its API.
+func (c *Client) Authority(ctx context.Context) (Answer[api.Authority], error) {
+	return getJSON[api.Authority](ctx, c, "cluster/ca")
+}
+
 // InitCluster creates a new cluster, whose only member is the node at the client's first address. That node restarts
 // after it responds. No other address is tried, because that could create two clusters that run the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {

@@ -119,7 +119,7 @@ func certificateHint(certErr *tls.CertificateVerificationError) string {
 	if invalid.Cert != nil && invalid.Reason == x509.Expired {
 		return "on the node, " + api.CertificateHint + " (or is this host's clock wrong?)"
 	}
-	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE"
+	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE; for the cluster's own,\n" + trustHint
 }
 
 func errorTextOrNone(err error) string {

@@ -52,7 +52,7 @@ func (p permission) isWrite() bool { return p.minRole > saltpeter.RoleViewer }
 
 // permissions maps each Need to its permission. docs/security.md shows the same table.
 var permissions = [...]permission{
-	NeedRead:  {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
+	NeedRead:  {"read jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
 	NeedStart: {"start runs", saltpeter.RoleOperator},
 	NeedKill:  {"kill runs", saltpeter.RoleOperator},
 	NeedMaintenance: {
@@ -113,6 +113,7 @@ func (c *apiCall) checkAccess(need Need) error {
 	c.actor.Groups = caller.groups
 	c.actor.TokenHash = caller.tokenHash
 	c.actor.KeyPrefix = c.idempotencyKeyPrefix(view)
+	c.useCallersNode()
 
 	// Decide whether the caller may go ahead.
 	if err := c.checkLoopbackHost(); err != nil {

@@ -672,7 +672,8 @@ func TestActorIdentifiesTokenAndOwnerOfKeys(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			h := newServer(t, n).Handler(test.origin)
 
-			requestJSON[api.Run](t, h, "POST", "jobs/deploy/runs", "{}", http.StatusCreated, test.header)
+			requestJSON[api.Run](t, h, "POST", "jobs/deploy/runs", "{}", http.StatusCreated, test.header,
+				"X-Forwarded-Proto: https")
 
 			actors := n.Actors()
 			if got := actors[len(actors)-1]; got.TokenHash != test.wantHash || got.KeyPrefix != test.wantPrefix {

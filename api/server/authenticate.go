@@ -68,12 +68,17 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 		return caller, parseErr // nil, unless a cookie was refused because the request came from another site
 	}
 
-	if parseErr != nil {
-		return caller, c.handleBadToken(view, caller.limitKey, parseErr)
+	// Behind a balancer, everybody has one address. A script's wrong tokens must not lock the browsers out.
+	failureKey := caller.limitKey
+	if c.fromCookie {
+		failureKey = "cookie " + failureKey
 	}
-	token, err := c.lookupValidToken(view, hash, caller.limitKey)
+	if parseErr != nil {
+		return caller, c.handleBadToken(view, failureKey, parseErr)
+	}
+	token, err := c.lookupValidToken(view, hash, failureKey)
 	if err != nil {
-		return caller, c.handleBadToken(view, caller.limitKey, err)
+		return caller, c.handleBadToken(view, failureKey, err)
 	}
 
 	authMethod := "token"

@@ -31,7 +31,7 @@ func BenchmarkJobPage(b *testing.B) {
 		}
 	}
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
-	var s Server
+	var s roleBackend
 	encodePage := func(b *testing.B, now time.Time) {
 		page := preencodedListPage{}
 		summarizer := newSummarizerAt(now)

@@ -25,7 +25,7 @@ const leaderConfirmTimeout = 2 * time.Second
 // apiCall holds the state of one API request.
 type apiCall struct {
 	srv        *Server
-	node       Node
+	node       Node // as the caller may read it
 	now        func() time.Time
 	log        *slog.Logger
 	w          http.ResponseWriter
@@ -45,6 +45,17 @@ type apiCall struct {
 
 // ctx returns the context of the request.
 func (c *apiCall) ctx() context.Context { return c.r.Context() }
+
+func (c *apiCall) backend() *roleBackend { return c.srv.backendFor(c.caller.role) }
+
+func (c *apiCall) isAdmin() bool { return c.caller.role == saltpeter.RoleAdmin }
+
+// useCallersNode lets the request read what its caller's role may. Until then, it reads like a viewer.
+func (c *apiCall) useCallersNode() {
+	if node := c.backend().node; node != c.node {
+		c.node, c.freshView = node, nil // that view is masked for another role
+	}
+}
 
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
 type routeFunc func(*apiCall) error
@@ -154,7 +165,34 @@ func (c *apiCall) respondFromView(build func(summary.View) (any, error)) error {
 	if err != nil {
 		return err
 	}
-	return c.respondOrError(build(view))
+	return c.respondInTurn(func() (any, error) { return build(view) })
+}
+
+// respondInTurn builds a response within the node's limit on readers, and sends it.
+func (c *apiCall) respondInTurn(build func() (any, error)) error {
+	var result any
+	err := c.computeInTurn(func() (err error) {
+		result, err = build()
+		return err
+	})
+	return c.respondOrError(result, err)
+}
+
+// inTurn calls read within the node's limit on readers. Admins are exempt, so that they can always look for a cause.
+func (c *apiCall) inTurn(ctx context.Context, read func(context.Context) error) error {
+	if c.isAdmin() {
+		return read(ctx)
+	}
+	return c.backend().summaries.InTurn(ctx, read)
+}
+
+// computeInTurn is like inTurn, for code that takes its context from c.
+func (c *apiCall) computeInTurn(compute func() error) error {
+	return c.inTurn(c.ctx(), func(ctx context.Context) error {
+		defer func(r *http.Request) { c.r = r }(c.r)
+		c.r = c.r.WithContext(ctx)
+		return compute()
+	})
 }
 
 // respondOrError sends result with status 200. If err is not nil, it sends nothing and returns err.

@@ -28,7 +28,7 @@ type certReloader struct {
 // certCheckInterval is the minimum time between two checks of the certificate files.
 const certCheckInterval = time.Second
 
-// SetTLS makes the network listeners use the given files for new connections, or plain HTTP if files is nil.
+// SetTLS makes the network listeners use the given files for new connections. See [Config.TLS].
 func (s *Server) SetTLS(files *api.TLSFiles) {
 	if files == nil {
 		s.certs.Store(nil)
@@ -37,7 +37,7 @@ func (s *Server) SetTLS(files *api.TLSFiles) {
 	s.certs.Store(&certReloader{files: *files, log: s.cfg.Log})
 }
 
-func (s *Server) usesTLS() bool { return s.certs.Load() != nil }
+func (s *Server) hasCertificateFiles() bool { return s.certs.Load() != nil }
 
 func (s *Server) tlsConfig() *tls.Config {
 	return &tls.Config{
@@ -47,10 +47,13 @@ func (s *Server) tlsConfig() *tls.Config {
 	}
 }
 
-func (s *Server) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (s *Server) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c := s.certs.Load()
+	if c == nil && s.cfg.IssueCertificate == nil {
+		return nil, errors.New("there is no certificate")
+	}
 	if c == nil {
-		return nil, errors.New("TLS was turned off")
+		return s.cfg.IssueCertificate(hello)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,13 +152,18 @@ func (c *certReloader) status() api.Certificate {
 	return status
 }
 
-// Certificate returns the status of the network listeners' TLS certificate, or nil if they use plain HTTP.
+// Certificate returns the status of the certificate in [Config.TLS], or nil if there is none.
 func (s *Server) Certificate() *api.Certificate {
 	certs := s.certs.Load()
 	if certs == nil {
 		return nil
 	}
 	return new(certs.status())
+}
+
+func (c *apiCall) getAuthority() error {
+	text, err := c.srv.cfg.Authorities()
+	return c.respondOrError(api.Authority{PEM: string(text), InUse: !c.srv.hasCertificateFiles()}, err)
 }
 
 func isCertValid(pair *tls.Certificate, now time.Time) bool {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // Members lets the API inspect and change cluster membership. Its methods return a *saltpeter.Error for any error that
@@ -37,10 +38,23 @@ func (c *apiCall) removeMember() error {
 	return c.respondOrError(c.srv.cfg.Cluster.Remove(c.ctx(), c.actor, c.r.PathValue("node"), force))
 }
 
+func (c *apiCall) clusterHealth(ctx context.Context) (api.Health, error) {
+	if err := summary.AwaitNodesTurn(ctx); err != nil {
+		return api.Health{}, err
+	}
+	return c.srv.cfg.Cluster.Health(ctx)
+}
+
 // clusterStatus returns the status of every member. The leader reports its next tick even if a pause or maintenance
 // will skip it, so the next start is taken from the replicated state.
 func (c *apiCall) clusterStatus(ctx context.Context) (api.Cluster, error) {
+	if err := summary.AwaitNodesTurn(ctx); err != nil {
+		return api.Cluster{}, err
+	}
 	cluster, err := c.srv.cfg.Cluster.Cluster(ctx)
+	if !c.isAdmin() {
+		c.srv.digests.encryptInCluster(&cluster)
+	}
 	if err != nil || cluster.Schedules == nil || cluster.Schedules.Next == nil {
 		return cluster, err
 	}

@@ -86,7 +86,15 @@ func (c *apiCall) previewConfigRestricted() (any, error) {
 	if !body.DryRun {
 		return nil, c.authorize(NeedCluster)
 	}
-	return c.push(&body, api.ConfigPush{Files: body.Files, DryRun: true, Restricted: true})
+	if _, err := c.readState(c.ctx(), strongRead); err != nil { // the searches must not wait for a leader too
+		return nil, err
+	}
+	var result any
+	var pushErr error
+	err := c.backend().summaries.InSearchSlot(c.ctx(), func() {
+		result, pushErr = c.push(&body, api.ConfigPush{Files: body.Files, DryRun: true, Restricted: true})
+	})
+	return result, cmp.Or(err, pushErr)
 }
 
 func (c *apiCall) push(body *api.PushBody, push api.ConfigPush) (any, error) {

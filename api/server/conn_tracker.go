@@ -1,7 +1,6 @@
 package server
 
 import (
-	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
@@ -41,7 +40,7 @@ func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
 		}
 		t.newConns[conn] = true
 	case http.StateActive:
-		if c, ok := conn.(*tls.Conn); ok && c.ConnectionState().NegotiatedProtocol == "h2" {
+		if c, ok := conn.(*sniffedConn); ok && c.ConnectionState().NegotiatedProtocol == "h2" {
 			t.http2Conns[conn] = true
 		}
 	case http.StateClosed, http.StateHijacked:

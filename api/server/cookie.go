@@ -43,6 +43,10 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 			return hash, false, err
 		}
 		c.fromCookie = true
+		if err := c.checkBrowserChannel(); err != nil {
+			setTokenCookie(c.w, c.r, "", expireNow) // it is from before the upgrade, or from trust_network
+			return hash, true, err
+		}
 		if !api.IsSecret(cookie.Value) {
 			return hash, true, credentialsError("the cookie does not contain a token")
 		}
@@ -163,12 +167,9 @@ func setTokenCookie(w http.ResponseWriter, r *http.Request, value string, lifeti
 	if browserUsesTLS(r) {
 		cookie.Name = secureCookieName
 		cookie.Secure = true
+		if _, err := r.Cookie(cookieName); err == nil { // from an earlier visit without TLS
+			defer http.SetCookie(w, &http.Cookie{Name: cookieName, Path: "/", MaxAge: expireNow})
+		}
 	}
 	http.SetCookie(w, cookie)
-}
-
-// browserUsesTLS reports whether the browser connects over TLS, either directly or through a proxy that sets
-// X-Forwarded-Proto. Trusting that header is safe, because a client that forges it affects only its own cookie.
-func browserUsesTLS(r *http.Request) bool {
-	return r.TLS != nil || strings.EqualFold(firstHeaderValue(r.Header.Get("X-Forwarded-Proto")), "https")
 }

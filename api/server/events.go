@@ -121,7 +121,11 @@ func (s *changeFeedStream) queueGapEvent(sinceID string) {
 func (s *changeFeedStream) run(follow bool) {
 	for {
 		changed := s.feed.Moved() // get the channel before reading, so that no new event is missed
-		more, err := s.queueEventBatch()
+		more := false
+		err := s.c.computeInTurn(func() (err error) {
+			more, err = s.queueEventBatch()
+			return err
+		})
 		if err != nil {
 			s.c.log.Error("read change feed", "request", s.c.actor.Request, "err", err)
 			return

@@ -99,7 +99,7 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 // has.
 func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
 	c := &apiCall{
-		srv: s, node: s.cfg.Node, now: s.cfg.Now, log: s.cfg.Log,
+		srv: s, node: s.viewers.node, now: s.cfg.Now, log: s.cfg.Log,
 		w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)},
 	}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // defaultMaxLag is the default for the max_lag parameter of the readiness check. A node is not ready while it has more
@@ -94,6 +96,19 @@ func (c *apiCall) respondHealth(problems []string) error {
 }
 
 func (c *apiCall) serveMetrics() error {
-	c.srv.cfg.Metrics.ServeHTTP(c.w, c.r)
-	return nil
+	return c.computeInTurn(func() error {
+		c.srv.cfg.Metrics.ServeHTTP(endsTurnOnWrite{c.w, func() { summary.EndTurn(c.ctx()) }}, c.r)
+		return nil
+	})
+}
+
+// endsTurnOnWrite keeps a slow client from holding up other readers.
+type endsTurnOnWrite struct {
+	http.ResponseWriter
+	endTurn func()
+}
+
+func (w endsTurnOnWrite) Write(p []byte) (int, error) {
+	w.endTurn()
+	return w.ResponseWriter.Write(p)
 }

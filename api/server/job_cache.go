@@ -13,16 +13,15 @@ import (
 )
 
 // encodeJob returns a job as JSON, from the cache if possible. A cache entry expires when the job is next due.
-func (s *Server) encodeJob(
+func (b *roleBackend) encodeJob(
 	summarizer *summary.Summarizer, job *saltpeter.JobStatus, nextStart api.Time,
 ) (*preencodedListItem, error) {
 	context := summarizer.ContextOf(job, nextStart)
 	now := summarizer.Now
 	key := newJobCacheKey(job, &context, now)
-	key.isMasked = summarizer.MasksHeartbeatURLs && job.Job.HeartbeatURL != ""
 
 	// On a miss, the callback returns the value to encode and its expiry time in Unix seconds.
-	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
+	return b.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
 		expiresUnix, hasNext := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
 		if !hasNext {
 			expiresUnix = math.MaxInt64
@@ -46,7 +45,6 @@ type jobCacheKey struct {
 	known            *saltpeter.KnownFailure
 	paused           *saltpeter.Window
 	isPaused         bool
-	isMasked         bool
 	tracksProblems   bool
 	awaitsRetry      bool
 	next             api.Time

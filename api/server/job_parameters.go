@@ -14,7 +14,12 @@ import (
 // checkJobParameters validates the parent and the parameters of a manual run against its job. It may set
 // req.Parent, req.Parameters and req.Digest.
 func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequest) error {
-	status, ok := view.Job(req.Job)
+	// What a parameter does to a function's arguments depends on the real values in env.
+	unmasked, err := c.srv.admins.node.Read(c.ctx(), staleRead)
+	if err != nil {
+		return err
+	}
+	status, ok := unmasked.Job(req.Job)
 	if !ok {
 		return nil // starting the run will report the unknown job
 	}

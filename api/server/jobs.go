@@ -35,7 +35,7 @@ func (c *apiCall) listJobs() error {
 			return nil, err
 		}
 		for i, job := range jobs {
-			item, err := c.srv.encodeJob(summarizer, job, nextScheduled[i])
+			item, err := c.backend().encodeJob(summarizer, job, nextScheduled[i])
 			if err != nil {
 				return nil, err
 			}

@@ -27,7 +27,7 @@ func TestJobCacheInvalidation(t *testing.T) {
 	}
 	schedule := saltpeter.Schedule{Sec: "30", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 	job := saltpeter.JobStatus{Job: &saltpeter.Job{Name: "j", Command: "a", Schedule: schedule}}
-	s := new(Server)
+	s := new(roleBackend)
 	for _, step := range []struct {
 		name       string
 		change     func()

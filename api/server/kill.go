@@ -72,7 +72,7 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 	// that wait. If it did, report the number of those machines.
 	before := c.summarizerFor(view).CatchUpStatusOfJob(run.Job)
 	if before.IsWaiting() {
-		after := c.srv.summaries.SummarizerFor(viewAfter).CatchUpStatusOfJob(run.Job)
+		after := c.summarizerFor(viewAfter).CatchUpStatusOfJob(run.Job)
 		if !after.IsWaiting() {
 			out.NoLongerAwaited = before.AwaitedCount
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
@@ -106,5 +107,7 @@ func (r *rejectedRequestLogger) record(ctx context.Context, c *apiCall, err erro
 	}
 	r.log.WarnContext(ctx, "request refused",
 		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
-		"actor", c.actor.Name, "from", c.actor.Origin, "err", err, "not_logged", dropped)
+		"actor", c.actor.Name, "from", c.actor.Origin,
+		"forwarded_for", plain.SingleLine(c.r.Header.Get("X-Forwarded-For"), maxShownText),
+		"err", err, "not_logged", dropped)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // testNotificationChannel makes every node send a test message to the named notification channel. Only the leader sends
@@ -20,6 +21,7 @@ func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error
 			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}
 
+	summary.EndTurn(c.ctx())
 	nodes, err := c.node.TestChannel(c.ctx(), c.actor, name)
 	return api.ChannelTested{Channel: name, Nodes: nodes}, err
 }

@@ -97,9 +97,12 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 	})
 }
 
+// signOnLimitKey counts failed sign-ins apart from wrong tokens, which may come from a script behind the same balancer.
+func (c *apiCall) signOnLimitKey() string { return "sign-on " + c.addrLimitKey() }
+
 // beginSignOn stores a new signInState in the browser's cookie, and redirects the browser to the OpenID provider.
 func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
-	if wait := c.srv.authFailures.Delay(c.addrLimitKey()); wait > 0 {
+	if wait := c.srv.authFailures.Delay(c.signOnLimitKey()); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
 	next := safeRedirectPath(c.r.URL.Query().Get("next"))
@@ -115,6 +118,13 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 		query := url.Values{"moved": {"1"}, "next": {next}}
 		http.Redirect(c.w, c.r, base+signOnPath+"?"+query.Encode(), http.StatusSeeOther)
 		return nil
+	}
+
+	// The session's token goes to the address to which the provider sends the browser back.
+	if !strings.HasPrefix(base, "https://") && c.checkBrowserChannel() != nil {
+		return saltpeter.Errorf(saltpeter.CodeForbidden,
+			"single sign-on would end at %s, which is not encrypted", base).
+			WithHint("use https, also in public_url and oidc.url, or set trust_network: true")
 	}
 
 	provider, _, err := c.srv.oidcProvider.get(c.ctx(), settings)
@@ -146,6 +156,9 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 // finishSignOn handles the browser's return from the OpenID provider. It checks the provider's response, and signs the
 // user in.
 func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
+	if err := c.checkBrowserChannel(); err != nil {
+		return err
+	}
 	state, ok := c.readSignInState()
 	if !ok {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,
@@ -166,7 +179,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 
 	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
-		c.srv.authFailures.Take(c.addrLimitKey()) // count the failure toward the limit that beginSignOn checks
+		c.srv.authFailures.Take(c.signOnLimitKey()) // count the failure toward the limit that beginSignOn checks
 		return err
 	}
 	return c.startSession(settings, claims, state.Next)

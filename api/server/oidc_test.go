@@ -211,3 +211,26 @@ func TestSignInWithProviderIsRejected(t *testing.T) {
 		t.Errorf("tokens after rejected sign-ins = %v, want none", v.Tokens())
 	}
 }
+
+// Behind a balancer, a script and the browsers have one address.
+func TestWrongTokensDoNotBlockSignOn(t *testing.T) {
+	site, _ := startProvider(t)
+	status := 0
+	for range 30 {
+		req, _ := http.NewRequest(http.MethodGet, site+"/api/v1/jobs", nil)
+		req.Header.Set("Authorization", "Bearer "+api.NewSecret())
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = mustReadBody(t, resp)
+		status = resp.StatusCode
+	}
+	browser := newBrowser(t)
+
+	signIn(t, browser, site, "test-user2")
+
+	if _, got := whoami(t, browser, site); got != http.StatusOK || status != http.StatusTooManyRequests {
+		t.Errorf("the browser gets %d and the script %d, want 200 and 429", got, status)
+	}
+}

@@ -83,7 +83,9 @@ func (c *apiCall) sendJSONOutput(
 	if limit == noLimit {
 		limit = defaultJSONOutputSize
 	}
-	return c.respondOrError(readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize)))
+	return c.respondInTurn(func() (any, error) {
+		return readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize))
+	})
 }
 
 // readOutputChunk reads up to limit bytes of output, starting at offset.

@@ -176,7 +176,7 @@ func (p *PageRequest) Health(ctx context.Context) (api.Health, error) {
 	if p.c.srv.cfg.Cluster == nil {
 		return api.Health{Healthy: true}, nil
 	}
-	return p.c.srv.cfg.Cluster.Health(ctx)
+	return p.c.clusterHealth(ctx)
 }
 
 // TransferLeader transfers leadership to the named member, or to the most up-to-date member if memberName is empty.
@@ -196,6 +196,7 @@ func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]ap
 	if err != nil {
 		return nil, err
 	}
+	summary.EndTurn(ctx)
 	health, err := p.c.srv.cfg.Machines.Diagnose(ctx, machines)
 	return health.Checks, err
 }

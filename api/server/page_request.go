@@ -44,8 +44,16 @@ func (p *PageRequest) Caller() api.Who {
 	return out
 }
 
+// Role returns the caller's role, without its groups.
+func (p *PageRequest) Role() saltpeter.Role { return p.c.caller.role }
+
 // May reports whether the caller has the given permission.
 func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permissions[need].minRole }
+
+// InTurn calls read within the node's limit on readers.
+func (p *PageRequest) InTurn(ctx context.Context, read func(context.Context) error) error {
+	return p.c.inTurn(ctx, read)
+}
 
 // pageReadTimeout is how long a page waits for a leader before it shows this node's own state.
 const pageReadTimeout = 500 * time.Millisecond

@@ -3,7 +3,6 @@ package server
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
@@ -104,7 +103,5 @@ func withPaginationParams(params ...string) []string {
 }
 
 func (c *apiCall) summarizerFor(view summary.View) *summary.Summarizer {
-	summarizer := c.srv.summaries.SummarizerFor(view)
-	summarizer.MasksHeartbeatURLs = c.caller.role < saltpeter.RoleOperator
-	return summarizer
+	return c.backend().summaries.SummarizerFor(view)
 }

@@ -198,6 +198,10 @@ func (s *Server) routes() map[string]route {
 	if s.cfg.Backups != nil {
 		maps.Copy(all, backupRoutes())
 	}
+	if s.cfg.Authorities != nil {
+		all["GET cluster/ca"] = readAccessRoute((*apiCall).getAuthority).
+			withDoc("Get the CA of the certificates that the cluster issues for its API", api.Authority{})
+	}
 	if s.cfg.Metrics != nil {
 		all["GET /metrics"] = readAccessRoute((*apiCall).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
 	}
@@ -230,10 +234,10 @@ func maintenanceRoutes() map[string]route {
 func (s *Server) clusterRoutes() map[string]route {
 	return map[string]route{
 		"GET cluster": readAccessRoute(func(c *apiCall) error {
-			return c.respondOrError(c.clusterStatus(c.ctx()))
+			return c.respondInTurn(func() (any, error) { return c.clusterStatus(c.ctx()) })
 		}).withDoc("Show the status of all nodes", api.Cluster{}),
 		"GET cluster/health": readAccessRoute(func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Health(c.ctx()))
+			return c.respondInTurn(func() (any, error) { return c.clusterHealth(c.ctx()) })
 		}).withDoc("List problems that need attention", api.Health{}),
 		"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
 			return c.respondOrError(s.cfg.Cluster.Init(c.ctx(), c.actor, body.Force))

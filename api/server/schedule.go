@@ -1,8 +1,6 @@
 package server
 
 import (
-	"net/http"
-
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
@@ -28,5 +26,5 @@ func (c *apiCall) explainSchedule() error {
 	}
 
 	texts := cronexpr.ScheduleText{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
-	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))
+	return c.respondInTurn(func() (any, error) { return cronexpr.Explain(texts, body.After.Time(), body.N), nil })
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -78,8 +79,14 @@ type Config struct {
 	// ProblemPage renders an error as a web page. It is used for requests under /ui/ that the web UI's handler doesn't
 	// serve, such as single sign-on. If it is nil, their errors are sent as JSON.
 	ProblemPage func(w http.ResponseWriter, r *http.Request, p api.Problem)
-	// TLS enables TLS on the network listeners. If it is nil, they use plain HTTP. See also [Server.SetTLS].
+	// TLS names the certificate of the network listeners. If it is nil, they use IssueCertificate, and also accept
+	// plain HTTP from other hosts. See also [Server.SetTLS].
 	TLS *api.TLSFiles
+	// IssueCertificate returns a certificate of the cluster's own CA, and Authorities returns that CA as PEM.
+	IssueCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
+	Authorities      func() ([]byte, error)
+	// DigestKey encrypts the digests that callers other than admins read. All nodes must have the same.
+	DigestKey [32]byte
 	// ShowProblem formats a problem in a configuration file as several lines of text, including the faulty line. The
 	// default is Problem.String.
 	ShowProblem func(saltpeter.Problem) string
@@ -105,14 +112,14 @@ type Server struct {
 
 	oidcProvider oidcProviderCache
 
-	certs atomic.Pointer[certReloader] // nil for plain HTTP
+	certs atomic.Pointer[certReloader] // nil without Config.TLS
 
 	previewSlot chan struct{} // lets users who are no admins parse only one configuration at a time
 
 	startupErr func() error // set only in the placeholder server that [NewStartupPlaceholder] returns
 
-	summaries *summary.Service
-	jobCache  jsonCache[string, jobCacheKey]
+	viewers, operators, admins *roleBackend
+	digests                    digestCipher
 }
 
 // New returns a Server for cfg. It starts no goroutines.
@@ -140,15 +147,15 @@ func New(cfg Config) (*Server, error) {
 		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
 		readerStreams: newStreamLimiter(cfg.MaxStreams, maxStreamsPerReader),
 		adminStreams:  newStreamLimiter(cfg.MaxStreams, maxStreamsPerAdmin),
-		summaries: summary.New(summary.Config{
-			Node:     cfg.Node,
-			Launcher: cfg.Machines,
-			Touched:  cfg.Touched,
-			Now:      cfg.Now,
-			Show:     cfg.ShowProblem,
-			Log:      cfg.Log,
-		}),
 	}
+	s.createBackends(summary.New(summary.Config{
+		Node:     cfg.Node,
+		Launcher: cfg.Machines,
+		Touched:  cfg.Touched,
+		Now:      cfg.Now,
+		Show:     cfg.ShowProblem,
+		Log:      cfg.Log,
+	}))
 	s.SetTLS(cfg.TLS)
 	return s, nil
 }
@@ -165,7 +172,7 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 // RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires
 // Config.Touched to be set.
 func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
-	return s.summaries.RefreshIndex(ctx)
+	return s.admins.summaries.RefreshIndex(ctx)
 }
 
 // Serve serves requests on ln until ctx ends, and then shuts down: streams end at once, and other requests get 5
@@ -196,19 +203,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 	srv.ConnState = conns.onConnState
 
 	if origin == OriginNetwork {
-		srv.Handler = s.rejectPlainHTTP(srv.Handler)
+		srv.Handler = s.checkPlainHTTP(srv.Handler)
 		srv.TLSConfig = s.tlsConfig()
-		sniffer := &tlsSniffingListener{
-			Listener: ln, config: srv.TLSConfig, ready: make(chan net.Conn), closed: make(chan struct{}),
-			usesTLS: s.usesTLS,
-		}
-		ln = sniffer
-		snifferDone := make(chan struct{})
-		go func() {
-			defer close(snifferDone)
-			sniffer.run(s.cfg.Log)
-		}()
-		defer func() { <-snifferDone }()
+		ln = tlsSniffingListener{ln, srv.TLSConfig}
 	}
 
 	serveErr := make(chan error, 1)

@@ -10,12 +10,12 @@ import (
 )
 
 // NewStartupPlaceholder returns a placeholder server to use while the node is starting. The server responds to every
-// request with the error from startupErr. Only cfg.Log, cfg.TLS and cfg.ProblemPage are used.
+// request with the error from startupErr. It uses only cfg.Log, cfg.ProblemPage and the fields about TLS.
 func NewStartupPlaceholder(startupErr func() error, cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{startupErr: startupErr, cfg: cfg}
+	s := &Server{startupErr: startupErr, cfg: cfg, viewers: new(roleBackend)}
 	s.SetTLS(cfg.TLS)
 	return s
 }

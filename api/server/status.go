@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // statusTimeout is how long a status request waits for a leader before it falls back to this node's own state.
@@ -32,13 +33,16 @@ func (c *apiCall) getStatus() error {
 		return err
 	}
 
-	status := c.summarizerFor(view).Status(c.ctx())
-	status.Stale = stale
-	status.Certificate = c.srv.Certificate()
-	if c.srv.cfg.Machines != nil && status.Forming == "" {
-		status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.ctx())
-	}
-	return c.respond(http.StatusOK, status)
+	return c.respondInTurn(func() (any, error) {
+		status := c.summarizerFor(view).Status(c.ctx())
+		status.Stale = stale
+		status.Certificate = c.srv.Certificate()
+		if c.srv.cfg.Machines != nil && status.Forming == "" {
+			summary.EndTurn(c.ctx())
+			status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.ctx())
+		}
+		return status, nil
+	})
 }
 
 func (c *apiCall) getVersion() error {

@@ -29,7 +29,11 @@ func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").
 			WithHint("leave out one of them")
 	}
-	return offsetOfLastLines(out, lines)
+	err := c.computeInTurn(func() (err error) {
+		offset, err = offsetOfLastLines(out, lines)
+		return err
+	})
+	return offset, err
 }
 
 // offsetOfLastLines returns the offset at which the last lineCount lines of the output begin. A final line without a

@@ -43,6 +43,9 @@ func (c *apiCall) listJobTargets(ping bool) error {
 		if err != nil {
 			return nil, err
 		}
+		if err := summary.AwaitSaltTurn(c.ctx()); err != nil {
+			return nil, err
+		}
 		matched, err := c.srv.cfg.Machines.MatchJob(c.ctx(), job.Job, ping)
 		return c.summarizerFor(view).Targets(job.Job, matched), err
 	})

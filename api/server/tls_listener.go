@@ -2,114 +2,30 @@ package server
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
-	"errors"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"sync"
-	"time"
+	"sync/atomic"
 )
-
-// Telling TLS from plain HTTP means waiting for a client's first byte, and that wait must not block other clients. The
-// listener therefore starts a goroutine for each new connection. The goroutine hands the connection to Accept once the
-// protocol is known.
-
-// acceptRetryDelay is how long to wait after a temporary failure to accept a connection.
-const acceptRetryDelay = 100 * time.Millisecond
-
-// tlsSniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
-// programs keep working. While TLS is off, it passes connections on unchanged.
-type tlsSniffingListener struct {
-	net.Listener
-	config    *tls.Config
-	usesTLS   func() bool
-	ready     chan net.Conn // connections whose protocol is known, for Accept
-	closed    chan struct{} // closed when the inner listener fails or is closed
-	closeOnce sync.Once
-	acceptErr error          // the inner listener's error; valid once the closed channel is closed
-	sniffers  sync.WaitGroup // running sniffProtocol goroutines
-}
-
-// run accepts connections until the listener is closed, then waits for all sniffProtocol goroutines to finish.
-func (l *tlsSniffingListener) run(log *slog.Logger) {
-	for {
-		conn, err := l.Listener.Accept()
-		if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Temporary() {
-			log.Warn("accept on the API port", "err", err) // usually too many open files
-			time.Sleep(acceptRetryDelay)
-			continue
-		}
-		if err != nil {
-			l.stop(err)
-			l.sniffers.Wait()
-			return
-		}
-		if !l.usesTLS() {
-			l.ready <- conn // http.Server calls Accept until it fails
-			continue
-		}
-		l.sniffers.Go(func() { l.sniffProtocol(conn) })
-	}
-}
-
-func (l *tlsSniffingListener) stop(err error) {
-	l.closeOnce.Do(func() {
-		l.acceptErr = err
-		close(l.closed)
-	})
-}
-
-// sniffProtocol decides whether a new connection uses TLS, and hands the connection to Accept. For a loopback
-// connection, the client's first byte decides. All other connections must use TLS.
-func (l *tlsSniffingListener) sniffProtocol(conn net.Conn) {
-	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
-	var out net.Conn = tls.Server(peeked, l.config)
-
-	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
-	if isTCP && remote.IP.IsLoopback() {
-		first, err := peeked.peekFirstByte()
-		if err != nil {
-			_ = conn.Close() // the client sent nothing
-			return
-		}
-		if first != tlsHandshakeRecord {
-			out = peeked
-		}
-	}
-
-	select {
-	case l.ready <- out:
-	case <-l.closed:
-		_ = conn.Close()
-	}
-}
-
-// rejectPlainHTTP refuses requests from other hosts on connections that were opened before TLS was turned on.
-func (s *Server) rejectPlainHTTP(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		remote, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not a loopback address
-		if r.TLS == nil && s.usesTLS() && !remote.Addr().IsLoopback() {
-			w.Header().Set("Connection", "close")
-			http.Error(w, "Client sent an HTTP request to an HTTPS server.", http.StatusBadRequest) // as net/http does
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
-}
 
 // tlsHandshakeRecord is the first byte that a TLS client sends.
 const tlsHandshakeRecord = 22
 
+// tlsSniffingListener accepts both TLS and plain HTTP.
+type tlsSniffingListener struct {
+	net.Listener
+	config *tls.Config
+}
+
 // Accept implements net.Listener.
-func (l *tlsSniffingListener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.ready:
-		return conn, nil
-	case <-l.closed:
-		return nil, l.acceptErr
+func (l tlsSniffingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	return &sniffedConn{peekedConn: peekedConn{conn, bufio.NewReaderSize(conn, 16)}, config: l.config}, nil
 }
 
 // peekedConn is a connection whose first bytes may already be buffered in r.
@@ -118,15 +34,72 @@ type peekedConn struct {
 	r *bufio.Reader
 }
 
-func (c *peekedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
+func (c peekedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
 
-// peekFirstByte waits up to headerTimeout for the client's first byte, and returns it without consuming it.
-func (c *peekedConn) peekFirstByte() (byte, error) {
-	setErr := c.SetReadDeadline(time.Now().Add(headerTimeout))
-	first, peekErr := c.r.Peek(1)
-	clearErr := c.SetReadDeadline(time.Time{})
-	if err := errors.Join(setErr, peekErr, clearErr); err != nil {
-		return 0, err
+// sniffedConn uses TLS if its first byte asks for that. Because it has the methods HandshakeContext and
+// ConnectionState, net/http waits for that byte in the connection's own goroutine.
+type sniffedConn struct {
+	peekedConn
+	config    *tls.Config
+	encrypted atomic.Pointer[tls.Conn] // nil for plain HTTP
+}
+
+func (c *sniffedConn) HandshakeContext(ctx context.Context) error {
+	first, err := c.r.Peek(1)
+	if err != nil || first[0] != tlsHandshakeRecord {
+		return err
 	}
-	return first[0], nil
+	conn := tls.Server(c.peekedConn, c.config)
+	c.encrypted.Store(conn)
+	return conn.HandshakeContext(ctx)
+}
+
+func (c *sniffedConn) ConnectionState() (state tls.ConnectionState) {
+	if conn := c.encrypted.Load(); conn != nil {
+		return conn.ConnectionState()
+	}
+	return state
+}
+
+func (c *sniffedConn) active() net.Conn {
+	if conn := c.encrypted.Load(); conn != nil {
+		return conn
+	}
+	return c.peekedConn
+}
+
+func (c *sniffedConn) Read(p []byte) (int, error) { return c.active().Read(p) }
+
+func (c *sniffedConn) Write(p []byte) (int, error) { return c.active().Write(p) }
+
+func (c *sniffedConn) Close() error { return c.active().Close() }
+
+// CloseWrite lets net/http deliver an early refusal to a client that is still sending.
+func (c *sniffedConn) CloseWrite() error {
+	conn := c.Conn
+	if encrypted := c.encrypted.Load(); encrypted != nil {
+		conn = encrypted
+	}
+	if halfCloser, ok := conn.(interface{ CloseWrite() error }); ok {
+		return halfCloser.CloseWrite()
+	}
+	return nil
+}
+
+// checkPlainHTTP sets r.TLS to nil for plain HTTP. With api_tls_cert, it refuses such requests from other hosts.
+func (s *Server) checkPlainHTTP(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS != nil && r.TLS.HandshakeComplete {
+			next.ServeHTTP(w, r)
+			return
+		}
+		r.TLS = nil
+		remote, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not a loopback address
+		if s.hasCertificateFiles() && !remote.Addr().IsLoopback() {
+			w.Header().Set("Connection", "close")
+			http.Error(w, "Client sent an HTTP request to an HTTPS server.", http.StatusBadRequest) // as net/http does
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }

@@ -41,7 +41,7 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	}
 
 	clientTags := etagList(c.r.Header.Values("If-None-Match"))
-	body, tag, err := buildWithETag(view, build)
+	body, tag, err := c.buildWithETag(view, build)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (c *apiCall) longPoll(
 		if err := c.recheckToken(view); err != nil {
 			return nil, "", err
 		}
-		if body, tag, err = buildWithETag(view, build); err != nil {
+		if body, tag, err = c.buildWithETag(view, build); err != nil {
 			return nil, "", err
 		}
 
@@ -138,16 +138,23 @@ type etagEncoder interface {
 }
 
 // buildWithETag calls build, and returns its result as JSON, together with the ETag.
-func buildWithETag(view summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
-	response, err := build(view)
-	if err != nil {
-		return nil, "", err
-	}
-	if encoder, ok := response.(etagEncoder); ok {
-		return encoder.encodeWithETag()
-	}
-	body, err = encodeJSON(response)
-	return body, computeETag(body), err
+func (c *apiCall) buildWithETag(
+	view summary.View, build func(summary.View) (any, error),
+) (body []byte, tag string, err error) {
+	err = c.computeInTurn(func() error {
+		response, err := build(view)
+		if err != nil {
+			return err
+		}
+		if encoder, ok := response.(etagEncoder); ok {
+			body, tag, err = encoder.encodeWithETag()
+			return err
+		}
+		body, err = encodeJSON(response)
+		tag = computeETag(body)
+		return err
+	})
+	return body, tag, err
 }
 
 // etagList holds the lines of an If-None-Match header.

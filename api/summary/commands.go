@@ -87,11 +87,7 @@ func describeExecScope(v View, r *saltpeter.Run) string {
 
 // blockingRunID returns the ID of the earlier run that r is queued behind, or "" if there is none.
 func blockingRunID(v View, r *saltpeter.Run) string {
-	view, ok := v.(queuedRunsView)
-	if !ok {
-		return "" // not every View knows about the queues
-	}
-	if blocker := view.Held(r.Num); blocker != nil {
+	if blocker := v.Held(r.Num); blocker != nil {
 		return blocker.ID
 	}
 	return ""

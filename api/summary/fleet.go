@@ -64,7 +64,7 @@ func (s *Summarizer) knownMachines(ctx context.Context) []string {
 	defer cancel()
 
 	var names []string
-	if s.service.Launcher != nil {
+	if s.service.Launcher != nil && AwaitSaltTurn(ctx) == nil {
 		const ping = false
 		if matched, err := s.service.Launcher.Match(ctx, "glob", []string{"*"}, ping); err == nil {
 			for i := range matched.Machines {

@@ -11,7 +11,6 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/script"
-	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
 // JobContext holds what the API says about a job that its status alone doesn't determine.
@@ -36,8 +35,7 @@ func (s *Summarizer) ContextOf(status *saltpeter.JobStatus, nextStart api.Time) 
 	}
 }
 
-// ListedJob returns a job as lists of jobs show it. The result depends only on the arguments, the time and
-// MasksHeartbeatURLs.
+// ListedJob returns a job as lists of jobs show it. The result depends only on the arguments and the time.
 func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext) api.Job {
 	out := JobOf(status, s.Now, context.Next)
 	out.NextPlanned = context.NextPlanned
@@ -46,9 +44,6 @@ func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext)
 	out.HoldsBack = context.HoldsBack
 	out.HeldBackBy = context.HeldBackBy
 	out.FailsElsewhere = MachinesWithOlderFailures(s.View, status)
-	if s.MasksHeartbeatURLs && out.HeartbeatURL != "" {
-		out.HeartbeatURL = api.Masked(out.HeartbeatURL)
-	}
 	return out
 }
 
@@ -58,9 +53,6 @@ func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) ap
 	s.AddPendingStarts(&out)
 	out.Chain = s.ChainOf(out.Name)
 	out.Written = status.Job.Written // the user's YAML, converted to JSON
-	if s.MasksHeartbeatURLs {
-		out.Written = settingsview.MaskHeartbeatURL(out.Written, api.Masked)
-	}
 	if job := status.Job; job.Function == "" && job.Shell == "" {
 		out.RunsWith = script.RunnerOf(job.Command, job.Env).String()
 	}

@@ -32,9 +32,9 @@ type machineGrouper struct {
 	compareRunning bool // true if few enough machines are running to group them by output
 	outputDropped  bool // true if the run's output was deleted
 	appliesStates  bool // true if the run applies Salt states
-	ignoreCase     bool // when searching output
 	groups         map[machineGroupKey]*machineGroup
 	order          []machineGroupKey  // the keys of the groups to report
+	isMasked       bool               // the caller may not read the run's command and output
 	unread         int                // number of outputs that could not be read in time
 	message        failure.ParsedLine // the current machine's message; reused to avoid allocations
 	pattern        *grep.Pattern      // the compiled query, once it is needed
@@ -115,6 +115,20 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	return group
 }
 
+// filterBy calls add, which adds the machines that match query. That counts as a search unless query is empty.
+func (g *machineGrouper) filterBy(ctx context.Context, s *Summarizer, query string, add func()) error {
+	if query == "" {
+		add()
+		return nil
+	}
+	const isRegexp = false
+	g.pattern, _ = grep.Compile(query, isRegexp, s.IgnoreCase) // a text that no line can have matches nothing
+	return s.SearchWith(ctx, g.pattern, func() error {
+		add()
+		return nil
+	})
+}
+
 // matchesQuery reports whether query occurs in a machine's name, its recorded reason (t.Text) or its output. The output
 // is searched only until the deadline.
 func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadline time.Time) bool {
@@ -123,10 +137,6 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadlin
 	}
 	if g.isOutputMissing(t) {
 		return false
-	}
-	if g.pattern == nil {
-		const isRegexp = false
-		g.pattern, _ = grep.Compile(query, isRegexp, g.ignoreCase) // a text that no line can have matches nothing
 	}
 	if t.Stored == 0 || g.pattern == nil {
 		return false
@@ -148,10 +158,10 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadlin
 	return found
 }
 
-// isOutputMissing reports whether the machine's output was deleted.
+// isOutputMissing reports whether the machine's output was deleted, or the caller may not read it.
 func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
 	// A machine may have sent output after the run's output was deleted.
-	return g.outputDropped && t.Stored == 0
+	return g.isMasked || (g.outputDropped && t.Stored == 0)
 }
 
 // keyOf returns the key by which the target's machine is grouped. It also returns a summary of the machine's last

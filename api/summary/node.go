@@ -29,6 +29,8 @@ type View interface {
 	// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
 	Jobs(after string, yield func(saltpeter.JobStatus) bool)
 	JobCount() int
+	// InactiveJobs calls yield, in name order, for each job that has runs but is not in the active configuration.
+	InactiveJobs(yield func(name, group string))
 	// OpenFailures returns all machines on which the job is failing, sorted by name.
 	OpenFailures(job string) []saltpeter.OpenFailure
 	// Definition returns the job definition with digest d. A run's definition stays available even if the job has
@@ -71,6 +73,13 @@ type View interface {
 	Resources() []saltpeter.ResourceUse
 	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
 	WaitsFor(run uint64) string
+	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
+	Held(run uint64) *saltpeter.Run
+	// Retries returns the numbers of up to limit runs that are due for a retry at nowMillis, earliest first. next is
+	// when the earliest remaining retry is due, or 0 if there is none.
+	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+	// StopsRollouts reports whether a maintenance stops a run that reboots machines.
+	StopsRollouts() bool
 	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
 	// become a run.
 	PlannedStart(id string) (saltpeter.PlannedStart, bool)
@@ -115,12 +124,6 @@ const (
 	fromNewestRun   = 0
 	fromFirstTarget = 0
 )
-
-// queuedRunsView is an optional extension of [View] for runs that are queued behind other runs.
-type queuedRunsView interface {
-	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
-	Held(run uint64) *saltpeter.Run
-}
 
 // Node provides read access to the local node.
 type Node interface {

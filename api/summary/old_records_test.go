@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/fsm"
 )
 
 func TestMaintenanceWindowOfEvent(t *testing.T) {
@@ -31,11 +30,3 @@ func TestRunEndReason(t *testing.T) {
 		}
 	}
 }
-
-// The summaries find these optional interfaces by type assertion. Only tests may import fsm here.
-var (
-	_ queuedRunsView     = (*fsm.View)(nil)
-	_ rolloutStopView    = (*fsm.View)(nil)
-	_ inactiveJobsView   = (*fsm.View)(nil)
-	_ pendingRetriesView = (*fsm.View)(nil)
-)

@@ -27,8 +27,14 @@ type outputGroupKey struct {
 	isUnread     bool
 }
 
-// OutputGroups groups all machines of a run. Failures come first, and then the larger groups.
-func (s *Summarizer) OutputGroups(ctx context.Context, r *saltpeter.Run) []*OutputGroup {
+// OutputGroups groups all machines of a run. Failures come first, and then the larger groups. It counts as
+// a search.
+func (s *Summarizer) OutputGroups(ctx context.Context, r *saltpeter.Run) ([]*OutputGroup, error) {
+	if err := s.service.searchLimiter.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer s.service.searchLimiter.release()
+
 	var targets []saltpeter.Target
 	countBySize := map[uint64]int{}
 	s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
@@ -64,7 +70,7 @@ func (s *Summarizer) OutputGroups(ctx context.Context, r *saltpeter.Run) []*Outp
 			cmp.Compare(a.Machines[0], b.Machines[0]),
 		)
 	})
-	return groups
+	return groups, nil
 }
 
 func (s *Summarizer) digestOutput(
@@ -73,6 +79,7 @@ func (s *Summarizer) digestOutput(
 	if ctx.Err() != nil {
 		return digest, ctx.Err()
 	}
+	s.service.searchLimiter.letOtherSearchesRun()
 	output, err := s.service.Node.Output(ctx, ref)
 	if err != nil {
 		return digest, err

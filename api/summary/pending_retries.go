@@ -15,22 +15,10 @@ const (
 	maxRetriesListed = 10
 )
 
-// pendingRetriesView is an optional extension of [View] that lists the failed runs that are waiting to be retried.
-type pendingRetriesView interface {
-	// Retries returns the runs that are due for a retry at nowMillis, as run numbers, earliest first. The limit
-	// argument caps how many are returned. next is when the earliest remaining retry is due, or 0 if there is none.
-	Retries(nowMillis int64, limit int) (due []uint64, next int64)
-}
-
 // runsAwaitingRetry returns the failed runs that wait for a retry, with the earliest retry first.
 func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
-	view, ok := s.View.(pendingRetriesView)
-	if !ok {
-		return nil
-	}
-
 	const endOfTime = math.MaxInt64 // every retry is due by then
-	nums, _ := view.Retries(endOfTime, maxRetriesRead)
+	nums, _ := s.View.Retries(endOfTime, maxRetriesRead)
 	for _, num := range nums {
 		if r, ok := s.View.Run(num); ok && r.AwaitsRetry() {
 			runs = append(runs, r)

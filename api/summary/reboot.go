@@ -49,12 +49,9 @@ func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 	return byName
 }
 
-// rolloutStopView is an optional extension of [View]. It reports false until all nodes know the rule.
-type rolloutStopView interface{ StopsRollouts() bool }
-
 // stopsRollout reports whether r reboots machines, and one of the windows stops it.
 func (s *Summarizer) stopsRollout(r *saltpeter.Run, windows []saltpeter.Window) bool {
-	if view, ok := s.View.(rolloutStopView); ok && !view.StopsRollouts() {
+	if !s.View.StopsRollouts() {
 		return false
 	}
 	job, ok := s.View.Definition(r.Digest)

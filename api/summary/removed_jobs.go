@@ -9,23 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// inactiveJobsView is an optional extension of [View] for jobs that exist only in the history.
-type inactiveJobsView interface {
-	// InactiveJobs calls yield, in name order, for each job that has runs but is not in the active configuration.
-	InactiveJobs(yield func(name, group string))
-}
-
 // RemovedJob is a job that is no longer in the configuration, but still has runs in the history. The old name of a
 // renamed job also counts as a removed job.
 type RemovedJob struct{ Name, Group string }
 
 // RemovedJobs returns all removed jobs, sorted by name.
 func RemovedJobs(v View) (jobs []RemovedJob) {
-	view, ok := v.(inactiveJobsView)
-	if !ok {
-		return nil
-	}
-	view.InactiveJobs(func(name, group string) {
+	v.InactiveJobs(func(name, group string) {
 		if IsRemovedJob(v, name) {
 			jobs = append(jobs, RemovedJob{name, group})
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/departures"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
 // Limits on the details that are reported about a run's machines.
@@ -73,10 +74,12 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
 		appliesStates:  appliesSaltStates(r),
-		ignoreCase:     s.IgnoreCase,
+		isMasked:       r.Command == settingsview.Mask,
 		groups:         map[machineGroupKey]*machineGroup{},
 	}
-	grouper.addRun(s.View, r, query)
+	if err := grouper.filterBy(ctx, s, query, func() { grouper.addRun(s.View, r, query) }); err != nil {
+		return out, err
+	}
 	out.Groups = grouper.sortedGroups()
 	out.Unread = grouper.unread // the number of outputs that could not be read in time
 	return out, nil
@@ -112,15 +115,19 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 	grouper := machineGrouper{
 		lastLines:     &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: deadline},
 		outputDropped: r.OutputDropped,
-		ignoreCase:    s.IgnoreCase,
 		groups:        map[machineGroupKey]*machineGroup{},
 	}
-	s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
-		if t.State == reference.State && grouper.matchesQuery(&t, query, deadline) {
-			grouper.addTarget(&t)
-		}
-		return true
+	err = grouper.filterBy(ctx, s, query, func() {
+		s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
+			if t.State == reference.State && grouper.matchesQuery(&t, query, deadline) {
+				grouper.addTarget(&t)
+			}
+			return true
+		})
 	})
+	if err != nil {
+		return nil, err
+	}
 	names := grouper.machinesGroupedWith(machine)
 
 	// Without all of the output, the grouping can't be trusted.

@@ -100,7 +100,7 @@ var errSearchStopped = errors.New("the search was stopped")
 // scan searches the output of the given range of runs. The returned SearchEnd says how far back in the history the
 // search got. The caller must have acquired the searchLimiter.
 func (s *runOutputScanner[T]) scan(
-	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern grep.LineMatcher,
+	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern *grep.Pattern,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
@@ -109,6 +109,7 @@ func (s *runOutputScanner[T]) scan(
 	s.deadline = scope.deadline
 	s.cancel = cancel
 	s.LineMatcher = pattern
+	pattern.Pause = func() bool { return s.pause() && ctx.Err() == nil }
 	s.limiter = summarizer.service.searchLimiter
 	s.matcher = search.newMatcher(summarizer.View)
 	s.rejected = map[uint64]bool{}
@@ -148,13 +149,19 @@ func (s *runOutputScanner[T]) May(lines []byte) bool {
 	// All scanned output passes through this method, so it is a good place to take turns with other searches.
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
-		s.turnBytes = 0
-		s.limiter.yieldWorkerSlotWhile(s.updateStoppedFlag)
-		if s.stopped {
-			s.cancel(errSearchStopped)
-		}
+		s.pause()
 	}
 	return !s.stopped && s.LineMatcher.May(lines)
+}
+
+// pause lets other searches run, and reports whether this one goes on.
+func (s *runOutputScanner[T]) pause() bool {
+	s.turnBytes = 0
+	s.limiter.yieldWorkerSlotWhile(s.updateStoppedFlag)
+	if s.stopped {
+		s.cancel(errSearchStopped)
+	}
+	return !s.stopped
 }
 
 // updateStoppedFlag sets s.stopped if the search is out of time or keepAlive returns false.

@@ -36,6 +36,7 @@ type Service struct {
 
 	failedMachines *failedMachineCache
 	searchLimiter  searchLimiter
+	readLimiter    readLimiter
 	actionEvents   userActionEventCache
 }
 
@@ -51,11 +52,23 @@ func New(cfg Config) *Service {
 		Config:         cfg,
 		tails:          newOutputTailCache(),
 		searchLimiter:  newSearchLimiter(),
+		readLimiter:    newReadLimiter(),
 		failedMachines: cache.New[runResultsCacheKey, []string](maxCachedRuns),
 		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
 			return cfg.Node.Read(ctx, allowStale)
 		}),
 	}
+}
+
+// WithNode returns a Service that reads from node, which must show the same runs. The two share their limits, and the
+// caches that hold no text of jobs or output.
+func (s *Service) WithNode(node Node) *Service {
+	cfg := s.Config
+	cfg.Node = node
+	other := New(cfg)
+	other.index, other.failedMachines = s.index, s.failedMachines
+	other.searchLimiter, other.readLimiter = s.searchLimiter, s.readLimiter
+	return other
 }
 
 // RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. [Config.Touched] must not be
@@ -78,8 +91,6 @@ type Summarizer struct {
 	View    View
 	Now     time.Time
 	Stale   bool // true if no leader has confirmed that the view is current
-	// MasksHeartbeatURLs reduces the heartbeat_url of each job to its scheme and host.
-	MasksHeartbeatURLs bool
 	// IgnoreLeftOut affects how [Summarizer.Machines] and [Summarizer.Machine] count failures. If it is set, a machine
 	// does not count as failed when its run was stopped before the command started there. The web pages set it, because
 	// they show which machines are at fault. The API doesn't.

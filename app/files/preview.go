@@ -1,6 +1,7 @@
 package files
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,18 +14,61 @@ import (
 	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
+// comparedConfig is the active configuration, with which pushed files are compared.
+type comparedConfig struct {
+	*saltpeter.Revision
+	definition func(saltpeter.Digest) (*saltpeter.Job, bool)
+}
+
+// newComparedConfig masks the jobs if isRestricted is true, so that a preview can't confirm a guessed secret. The
+// digests then belong to the masked jobs, and that of the files is missing.
+func newComparedConfig(view *fsm.View, isRestricted bool) (comparedConfig, error) {
+	if !isRestricted {
+		return comparedConfig{view.Revision(), view.Definition}, nil
+	}
+	revision := *view.Revision()
+	revision.FilesDigest = ""
+	revision.Jobs = slices.Clone(revision.Jobs)
+	jobs := make(map[saltpeter.Digest]*saltpeter.Job, len(revision.Jobs))
+	for i, entry := range revision.Jobs {
+		job, _ := view.Definition(entry.Digest)
+		job = settingsview.MaskJob(job, api.Masked)
+		encoded, err := job.Encode()
+		if err != nil {
+			return comparedConfig{}, err
+		}
+		revision.Jobs[i].Digest = saltpeter.DigestOf(encoded)
+		jobs[revision.Jobs[i].Digest] = job
+	}
+	definition := func(d saltpeter.Digest) (*saltpeter.Job, bool) { return jobs[d], jobs[d] != nil }
+	return comparedConfig{&revision, definition}, nil
+}
+
+// listMaskedKeys names the parts of masked jobs that a preview can't compare.
+func listMaskedKeys(jobs []*saltpeter.Job) (keys []string) {
+	hasMaskedValue := func(j *saltpeter.Job) bool {
+		return slices.Contains(slices.Collect(maps.Values(j.Env)), settingsview.Mask)
+	}
+	if slices.ContainsFunc(jobs, hasMaskedValue) {
+		keys = append(keys, "env (names, but not values)")
+	}
+	if slices.ContainsFunc(jobs, func(j *saltpeter.Job) bool { return j.HeartbeatURL != "" }) {
+		keys = append(keys, "heartbeat_url")
+	}
+	return keys
+}
+
 // previewPush returns what the files would change in the active configuration. If req is restricted, the result
 // doesn't depend on the secrets in the active settings.
-func (p Pusher) previewPush(view *fsm.View, files *config.Result, req api.ConfigPush) (api.ConfigPushed, error) {
-	active := view.Revision()
-	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs), Problems: files.Problems}
-	if !req.ShowCommands {
-		out.Problems = withoutCommands(out.Problems)
-	}
+func (p Pusher) previewPush(
+	view *fsm.View, active comparedConfig, files *config.Result, req api.ConfigPush,
+) (api.ConfigPushed, error) {
+	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs)}
+	out.Problems = withoutPrivateLines(files.Problems, req.ShowCommands)
 	if !files.OK() {
 		return out, nil
 	}
-	activeDigests, err := revisionDigests(active)
+	activeDigests, err := revisionDigests(active.Revision)
 	if err != nil {
 		return out, err
 	}
@@ -36,12 +80,13 @@ func (p Pusher) previewPush(view *fsm.View, files *config.Result, req api.Config
 	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
 	if req.Restricted {
 		out.Changes.SettingChanges, out.PartlyCompared = settingsview.DiffMasked(&active.Settings, &files.Settings)
+		out.PartlyCompared = append(out.PartlyCompared, listMaskedKeys(files.Jobs)...)
 		out.Changes.Settings = len(out.Changes.SettingChanges) > 0
 	} else {
 		out.Changes.SettingChanges = settingsview.Diff(&active.Settings, &files.Settings)
 	}
-	out.DroppedFiles = p.droppedFiles(active, files)
-	err = addChangedKeys(&out, view, files, req.ShowCommands)
+	out.DroppedFiles = p.droppedFiles(view.Revision(), files)
+	err = addChangedKeys(&out, view, files, req)
 	return out, err
 }
 
@@ -65,7 +110,7 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 }
 
 // addChangedKeys fills in out.Keys and out.Details for the jobs and settings in out.Changes.
-func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result, showCommands bool) error {
+func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result, req api.ConfigPush) error {
 	out.Keys = map[string][]string{}
 	out.Details = map[string]api.ChangeDetails{}
 	if out.Changes.Settings {
@@ -88,12 +133,15 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 		if !found || !known {
 			continue
 		}
+		if req.Restricted {
+			oldJob.Job = settingsview.MaskJob(oldJob.Job, api.Masked)
+		}
 		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
 		if err != nil {
 			return err
 		}
 		out.Keys[name] = keys
-		out.Details[name] = describeJobChange(oldJob.Job, files.Jobs[index], keys, showCommands)
+		out.Details[name] = describeJobChange(oldJob.Job, files.Jobs[index], keys, req.ShowCommands)
 	}
 	return nil
 }

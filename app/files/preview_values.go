@@ -32,11 +32,21 @@ var (
 	}
 )
 
-// withoutCommands returns a copy of the problems in which those about commands don't quote their lines.
-func withoutCommands(problems []saltpeter.Problem) []saltpeter.Problem {
+// withoutPrivateLines returns a copy of the problems that quote a line only if it certainly has no private value.
+func withoutPrivateLines(problems []saltpeter.Problem, showCommands bool) []saltpeter.Problem {
+	hiddenKeys := privateKeys
+	if !showCommands {
+		hiddenKeys = slices.Concat(privateKeys, commandKeys)
+	}
 	problems = slices.Clone(problems)
 	for i, p := range problems {
-		if slices.ContainsFunc(commandKeys, func(key string) bool { return strings.Contains(p.Path, "."+key) }) {
+		// A line may have several keys, or continue the value of an earlier one.
+		_, key, _ := strings.CutLast(p.Path, ".")
+		isKnownKey := config.IsJobKey(key) || config.IsSettingKey(key)
+		isShownCommand := showCommands && slices.Contains(commandKeys, key)
+		isOwnLine := isShownCommand || strings.HasPrefix(strings.TrimSpace(p.Source), key+":")
+		mentions := func(key string) bool { return strings.Contains(p.Path, "."+key) || strings.Contains(p.Source, key) }
+		if !isKnownKey || !isOwnLine || slices.ContainsFunc(hiddenKeys, mentions) {
 			problems[i].Source = ""
 		}
 	}

@@ -31,7 +31,10 @@ type Pusher struct {
 // Push activates configuration files that a user has sent, and returns what they change. It fails if the files have
 // errors, or if they are not based on the active revision. A dry run activates nothing.
 func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
-	files := p.Files.parsePushedFiles(req.Files, req.Restricted)
+	files := p.Files.parsePushedFiles(ctx, req.Files, req.Restricted)
+	if err := ctx.Err(); err != nil {
+		return api.ConfigPushed{}, err
+	}
 	baseRevision := req.From
 
 	// Catch up with the leader, and compare the files with the active revision.
@@ -39,12 +42,16 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 		return api.ConfigPushed{}, err
 	}
 	view := p.State.View()
-	files = keepStoredCalendars(files, view.Revision(), view.Definition)
-	// Files that are based on another revision are refused for that reason, whatever they would switch off.
-	if active := view.Revision(); baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
-		files = files.CheckAgainst(active, view.Definition)
+	active, err := newComparedConfig(view, req.Restricted)
+	if err != nil {
+		return api.ConfigPushed{}, err
 	}
-	out, err := p.previewPush(view, files, req)
+	files = keepStoredCalendars(files, active.Revision, active.definition)
+	// Files that are based on another revision are refused for that reason, whatever they would switch off.
+	if baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
+		files = files.CheckAgainst(active.Revision, active.definition)
+	}
+	out, err := p.previewPush(view, active, files, req)
 	if err != nil {
 		return out, err
 	}
@@ -60,7 +67,7 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 		return out, nil
 	}
 	if !files.OK() {
-		return out, newInvalidFilesError(files)
+		return out, newInvalidFilesError(out.Problems)
 	}
 	return p.activateWithRetries(ctx, actor, files, baseRevision, view, out)
 }
@@ -93,7 +100,8 @@ func (p Pusher) activateWithRetries(
 			return preview, err
 		}
 		view = p.State.View()
-		if preview, err = p.previewPush(view, files, api.ConfigPush{}); err != nil {
+		compared := comparedConfig{view.Revision(), view.Definition}
+		if preview, err = p.previewPush(view, compared, files, api.ConfigPush{}); err != nil {
 			return preview, err
 		}
 	}
@@ -122,8 +130,8 @@ func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, e
 	return out, err
 }
 
-// parsePushedFiles parses configuration files that a user pushed.
-func (f *Files) parsePushedFiles(pushed []api.ConfigFile, isRestricted bool) *config.Result {
+// parsePushedFiles parses configuration files that a user pushed. If isRestricted is true, it masks their jobs.
+func (f *Files) parsePushedFiles(ctx context.Context, pushed []api.ConfigFile, isRestricted bool) *config.Result {
 	list := make([]config.File, len(pushed))
 	for i, file := range pushed {
 		list[i] = config.File{Name: file.Name, Data: file.Data}
@@ -132,11 +140,16 @@ func (f *Files) parsePushedFiles(pushed []api.ConfigFile, isRestricted bool) *co
 		}
 	}
 
-	parse := config.Parse
+	parse := config.ParseUntil
 	if isRestricted {
 		parse = config.ParseUntrusted
 	}
-	result := parse(list)
+	result := parse(ctx, list)
+	if isRestricted {
+		for _, job := range result.Jobs {
+			*job = *settingsview.MaskJob(job, api.Masked)
+		}
+	}
 	// Drop the notes about differences from Saltpeter's Python version. Only an explicit check shows those.
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Python })
 	result.Settings = f.node.ApplySearchOverrides(result.Settings)
@@ -144,9 +157,9 @@ func (f *Files) parsePushedFiles(pushed []api.ConfigFile, isRestricted bool) *co
 }
 
 // newInvalidFilesError returns an error that lists the errors in the files.
-func newInvalidFilesError(files *config.Result) error {
+func newInvalidFilesError(problems []saltpeter.Problem) error {
 	e := saltpeter.Errorf(saltpeter.CodeConfig, "the files have errors, and nothing was changed")
-	for _, p := range files.Problems {
+	for _, p := range problems {
 		if p.Level == config.LevelError {
 			e.Problems = append(e.Problems, p)
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -160,7 +161,8 @@ func (c *cli) addGlobalFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 
 	// These flags say how to reach a node.
-	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
+	flags.StringVar(&c.addr, "addr", "",
+		"node addresses, comma-separated: https://IP:PORT or unix:///PATH (SPCTL_ADDR)")
 	flags.StringVar(&c.caFile, "ca-file", "",
 		"file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
 	flags.StringVar(&c.cred.file, "token-file", "",
@@ -241,13 +243,15 @@ func (c *cli) apiClient() (*client.Client, error) {
 		return nil, err
 	}
 
+	trustsNetwork, _ := strconv.ParseBool(c.getenv("SPCTL_TRUST_NETWORK"))
 	c.client, err = client.New(client.Config{
-		Addrs:     addrs,
-		CAs:       cas,
-		UserAgent: "spctl/" + version(),
-		Token:     secret,
-		Dial:      c.dial,
-		Stale:     true, // accept a node's local state while the cluster has no leader
+		Addrs:        addrs,
+		CAs:          cas,
+		UserAgent:    "spctl/" + version(),
+		Token:        secret,
+		TrustNetwork: trustsNetwork,
+		Dial:         c.dial,
+		Stale:        true, // accept a node's local state while the cluster has no leader
 	})
 	return c.client, err
 }

@@ -55,7 +55,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 	c.completeFirstArg(transfer, nodeNames)
 
 	cmd.AddCommand(status, members, health, c.clusterWaitCommand(), c.clusterInitCommand(), moved, transfer)
-	cmd.AddCommand(c.clusterRemoveCommand(), c.clusterLeaveCommand(), c.recoverCommand())
+	cmd.AddCommand(c.clusterRemoveCommand(), c.clusterLeaveCommand(), c.recoverCommand(), c.clusterCACommand())
 	return cmd
 }
 

@@ -55,6 +55,7 @@ var examples = map[string]string{
 	"spctl doctor":                  "spctl doctor\nspctl doctor web-1 db07\nspctl doctor --all",
 	"spctl cluster":                 "spctl cluster",
 	"spctl cluster status":          "spctl cluster status",
+	"spctl cluster ca":              "spctl cluster ca",
 	"spctl cluster members":         "spctl cluster members",
 	"spctl cluster health":          "spctl cluster health",
 	"spctl cluster wait":            "spctl cluster wait --can-stop sp-2 --timeout 10m",

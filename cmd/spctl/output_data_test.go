@@ -80,6 +80,7 @@ var listingCommands = map[string]string{
 
 // otherCommands change something, read other files, print a command's output, or only have subcommands.
 var otherCommands = []string{
+	"cluster ca",
 	"cluster init", "cluster leave", "cluster moved", "cluster recover", "cluster remove", "cluster transfer-leader",
 	"config", "config push", "config reload", "config source files", "exec", "import", "import crontab", "import salt",
 	"import saltpeter", "jobs known", "jobs pause", "jobs resume", "keygen", "kill", "logs", "maintenance off",

@@ -80,7 +80,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	preview := &dryRunResp.Value
 	preview.Problems = slices.Insert(preview.Problems, 0, readProblems...) // an empty list stays [] in JSON
 	if opts.strict {
-		rejectIgnored(preview, files)
+		rejectIgnored(preview)
 	}
 	if !preview.Valid {
 		return c.showInvalidConfig(opts.dir, preview)
@@ -135,14 +135,9 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 }
 
 // rejectIgnored makes the preview invalid if a part of the files would be ignored.
-func rejectIgnored(preview *api.ConfigPushed, files []config.File) {
-	// An older node reports these problems without marking them.
-	isIgnored := map[string]bool{}
-	for _, p := range config.ParseUntrusted(files).Problems {
-		isIgnored[p.String()] = p.Ignored
-	}
+func rejectIgnored(preview *api.ConfigPushed) {
 	for i, p := range preview.Problems {
-		if p.Ignored || isIgnored[p.String()] {
+		if p.Ignored {
 			preview.Problems[i].Level = config.LevelError
 			preview.Valid = false
 			preview.Changes = nil

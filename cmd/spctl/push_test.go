@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/config"
 )
 
 func TestCheckNoFileDropped(t *testing.T) {
@@ -27,17 +26,5 @@ func TestCheckNoFileDropped(t *testing.T) {
 				t.Errorf("error = %v, want a refusal: %t", err, tt.isRefused)
 			}
 		})
-	}
-}
-
-func TestStrictPushThroughOlderNode(t *testing.T) {
-	files := []config.File{{Name: "a.yaml", Data: []byte("a: {schedule: never, targets: m, command: x, usr: u}")}}
-	preview := api.ConfigPushed{Valid: true, Problems: config.Parse(files).Problems}
-	preview.Problems[0].Ignored = false
-
-	rejectIgnored(&preview, files)
-
-	if preview.Valid {
-		t.Error("the unknown key was accepted")
 	}
 }

@@ -8,9 +8,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter/internal/plain"
@@ -22,14 +24,29 @@ import (
 // that a literal match always fits within one piece.
 const MaxPatternBytes = 1000
 
-// Pattern is a compiled search that matches lines. It is safe for concurrent use.
+// Pattern is a compiled search that matches lines. It is safe for concurrent use while Pause is nil.
 type Pattern struct {
+	// Pause is called every few milliseconds of matching, also within a line. Once it returns false, nothing matches.
+	Pause func() bool
+
 	// needles holds literal strings, at least one of which occurs in every matching line. It is empty if no such
 	// strings are known.
 	needles []needle
-	// re is nil if the pattern is a plain literal, for which finding needles[0] is enough.
-	re *regexp.Regexp
+	// isNeedle is true if the pattern is a plain literal, for which finding needles[0] is enough.
+	isNeedle bool
+	re       func() *regexp.Regexp
+
+	size      int // roughly the steps that re may need for each byte
+	steps     int // since the last pause
+	isStopped bool
 }
+
+const (
+	// stepsPerPause takes up to about 10 ms.
+	stepsPerPause = 1_000_000
+	// maxMarkedSize is the size of the largest expression whose matches FindAll looks for.
+	maxMarkedSize = 1000
+)
 
 // Compile returns a Pattern that searches for a literal text, or for a regular expression in RE2 syntax.
 func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
@@ -46,35 +63,77 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 
 	// Parse the expression to find its needles, and compile it for matching.
 	expr := text
-	flags := syntax.Perl
 	flagPrefix := ""
 	if !isRegexp {
 		expr = regexp.QuoteMeta(text)
 	}
 	if ignoreCase {
-		flags |= syntax.FoldCase
 		flagPrefix = "(?i)"
 	}
-	tree, err := syntax.Parse(expr, flags) // fails only with a *syntax.Error
+	tree, err := syntax.Parse(flagPrefix+expr, syntax.Perl) // as package regexp does; fails only with a *syntax.Error
 	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
-		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", syntaxErr.Code, syntaxErr.Expr)
+		part := strings.TrimPrefix(syntaxErr.Expr, flagPrefix)
+		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", syntaxErr.Code, part)
 	}
-	p := &Pattern{}
-	if p.re, err = regexp.Compile(flagPrefix + expr); err != nil {
-		return nil, fmt.Errorf("the regular expression is not valid: %w", err)
-	}
+	// A large expression takes long to compile, so that waits until the search has its turn.
+	p := &Pattern{size: estimateSize(tree)}
+	p.re = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(flagPrefix + expr) })
 
 	p.needles = requiredNeedles(tree)
-	isOneLiteral := tree.Op == syntax.OpLiteral && len(p.needles) == 1
-	if isOneLiteral && p.needles[0].exact { // the needle matches the whole literal, and nothing else
-		p.re = nil
-	}
+	p.isNeedle = tree.Op == syntax.OpLiteral && len(p.needles) == 1 && p.needles[0].exact
 	return p, nil
+}
+
+func estimateSize(tree *syntax.Regexp) int {
+	size := 1
+	if tree.Op == syntax.OpLiteral {
+		size = len(tree.Rune)
+	}
+	for _, sub := range tree.Sub {
+		size += estimateSize(sub)
+	}
+	return size * max(tree.Min, tree.Max, 1)
+}
+
+// spend counts steps of work, pauses if that is due, and reports whether the search goes on.
+func (p *Pattern) spend(steps int) bool {
+	if p.Pause == nil {
+		return true
+	}
+	p.steps += steps
+	if p.steps >= stepsPerPause && !p.isStopped {
+		p.steps = 0
+		p.isStopped = !p.Pause()
+	}
+	return !p.isStopped
+}
+
+// pausingReader passes a line to an expression that needs too long for it to go without a pause.
+type pausingReader struct {
+	line    *bytes.Reader
+	pattern *Pattern
+}
+
+func (r pausingReader) ReadRune() (char rune, size int, err error) {
+	if !r.pattern.spend(r.pattern.size) {
+		return 0, 0, io.EOF
+	}
+	return r.line.ReadRune()
+}
+
+func (p *Pattern) matchRegexp(line []byte) bool {
+	if steps := len(line) * p.size; steps < stepsPerPause {
+		return p.spend(steps) && p.re().Match(line)
+	}
+	return p.re().MatchReader(pausingReader{bytes.NewReader(line), p}) && !p.isStopped
 }
 
 // May is a quick check of a block of lines. It returns false only if none of the lines can match the pattern. It is
 // much faster than calling Match on each line.
 func (p *Pattern) May(lines []byte) bool {
+	if !p.spend(len(lines)) {
+		return false
+	}
 	if len(p.needles) == 0 {
 		return true // there is no quick way to rule out a match
 	}
@@ -90,7 +149,15 @@ func (p *Pattern) May(lines []byte) bool {
 // Match reports whether line matches. It ignores a trailing carriage return.
 func (p *Pattern) Match(line []byte) bool {
 	line = bytes.TrimSuffix(withoutEscapes(line), []byte{'\r'})
-	return p.May(line) && (p.re == nil || p.re.Match(line))
+	return p.May(line) && (p.isNeedle || p.matchRegexp(line))
+}
+
+// FindAll returns the positions of up to limit matches in an excerpt, or none if the expression is too large for that.
+func (p *Pattern) FindAll(excerpt string, limit int) [][]int {
+	if p.size > maxMarkedSize {
+		return nil
+	}
+	return p.re().FindAllStringIndex(excerpt, limit)
 }
 
 // Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. A
@@ -134,10 +201,10 @@ func (p *Pattern) matchingProgressUpdate(line []byte) []byte {
 
 // matchOffset returns the offset of the first match in line, or 0 if there is none.
 func (p *Pattern) matchOffset(line []byte) int {
-	if p.re == nil {
+	if p.isNeedle {
 		return max(p.needles[0].index(line), 0)
 	}
-	if matchAt := p.re.FindIndex(line); matchAt != nil {
+	if matchAt := p.re().FindReaderIndex(pausingReader{bytes.NewReader(line), p}); matchAt != nil {
 		return matchAt[0]
 	}
 	return 0

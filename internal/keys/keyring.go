@@ -1,8 +1,10 @@
 package keys
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"sync"
 )
 
 // Keyring holds the secrets and certificate authorities that are derived from a cluster's keys. A cluster has several
@@ -16,12 +18,15 @@ type Keyring struct {
 
 // derivedSecrets holds the secrets and CAs derived from one cluster key.
 type derivedSecrets struct {
-	id            string        // identifies the cluster key
-	nodeCA        certAuthority // signs the certificates that nodes present to each other
-	gatewayCA     certAuthority // signs the certificates that nodes present to wrappers
-	tokenKey      []byte        // signs start tokens
-	gossipKey     []byte        // encrypts gossip between nodes
-	machineSecret []byte        // derives the keys of simulated machines
+	id            string                           // identifies the cluster key
+	nodeCA        certAuthority                    // signs the certificates that nodes present to each other
+	gatewayCA     certAuthority                    // signs the certificates that nodes present to wrappers
+	tokenKey      []byte                           // signs start tokens
+	gossipKey     []byte                           // encrypts gossip between nodes
+	machineSecret []byte                           // derives the keys of simulated machines
+	apiSecret     []byte                           // derives the API's CA and certificates
+	apiCA         func() (*tls.Certificate, error) // signs the certificates that nodes present to clients
+	digestKey     []byte                           // encrypts the digests that the API shows to others than admins
 }
 
 // NewKeyring returns a Keyring for keys, which must be ordered newest first. If the list is empty, is too long or has
@@ -55,6 +60,8 @@ func deriveSecrets(k Key) (derivedSecrets, error) {
 		tokenKey:      secret("saltpeter start token v1"),
 		gossipKey:     secret("saltpeter gossip v1"),
 		machineSecret: secret("saltpeter played machines v1"),
+		apiSecret:     secret("saltpeter api certificates v1"),
+		digestKey:     secret("saltpeter api digests v1"),
 	}
 	nodeSeed := secret("saltpeter node ca v1")
 	gatewaySeed := secret("saltpeter wrapper ca v1")
@@ -62,6 +69,7 @@ func deriveSecrets(k Key) (derivedSecrets, error) {
 		return derived, err
 	}
 
+	derived.apiCA = sync.OnceValues(derived.newAPIAuthority)
 	var err error
 	if derived.nodeCA, err = newCertAuthority(nodeSeed, "saltpeter nodes "+derived.id); err != nil {
 		return derived, err
@@ -78,6 +86,9 @@ func (r *Keyring) GossipKeys() [][]byte {
 	}
 	return keys
 }
+
+// DigestKey returns the key that hides digests from those who could test a guessed password with them.
+func (r *Keyring) DigestKey() [Size]byte { return [Size]byte(r.secrets[0].digestKey) }
 
 // NewestID returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal
 // the key.

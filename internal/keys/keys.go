@@ -3,6 +3,7 @@
 // A [Keyring] holds the following, each derived with HKDF and a label of its own:
 //   - the certificate authority (CA) for connections between nodes
 //   - a separate CA for the gateway that wrappers dial
+//   - a third CA for the API, and the key that encrypts the digests in its answers
 //   - the key that signs start tokens
 //   - the key that encrypts gossip
 //   - the keys of simulated machines

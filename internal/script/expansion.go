@@ -31,8 +31,7 @@ var (
 		"`" + commonCommandExpr + "[^`]*`",      // the value contains, for example, `date …`
 	}, "|"))
 	// pathListPattern matches a colon-separated list of directories, such as ~/bin:/usr/bin:$PATH. Such a value is not
-	// a secret, so messages may show it. Each entry is an optional prefix (~, %h or a variable) and any number of /name
-	// parts.
+	// a password. Each entry is an optional prefix (~, %h or a variable) and any number of /name parts.
 	pathListPattern = regexp.MustCompile(
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
@@ -48,16 +47,7 @@ func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) b
 		return "", ""
 	}
 
-	// The value may be a secret, so the fix shows it only if it is a list of directories.
-	shownValue := "…"
-	if pathListPattern.MatchString(value) {
-		// A shell would not expand ~ or %h between double quotes, so write $HOME instead. A match may include
-		// the : or / next to it, which must stay.
-		shownValue = homeDirPattern.ReplaceAllStringFunc(value, func(match string) string {
-			return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(match)
-		})
-	}
-	return found, "export " + name + `="` + shownValue + `"; …`
+	return found, "export " + name + `="…"; …` // only admins may read the value
 }
 
 // IsMisreadInEnv reports whether a variable's value has shell syntax that is certainly meant to be expanded. A password

@@ -1,4 +1,4 @@
-// Package settingsview describes the cluster's settings, and changes to them, without revealing their secrets.
+// Package settingsview describes the cluster's settings and jobs, and changes to them, without revealing their secrets.
 package settingsview
 
 import (

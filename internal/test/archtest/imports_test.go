@@ -56,7 +56,7 @@ var allowedImports = map[string][]string{
 		"internal/cache", "internal/sleep", "internal/sets", "internal/settingsview", "internal/departures"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units",
-		"internal/sleep", "internal/cache", "internal/accounts", "internal/departures"},
+		"internal/sleep", "internal/cache", "internal/accounts", "internal/departures", "internal/settingsview"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
