@@ -34,7 +34,7 @@ func TestPagesTakeTokenOnlyOverPrivateChannel(t *testing.T) {
 			h := newHandler(t, f)
 			send := func(method, path, body, header string) *httptest.ResponseRecorder {
 				r := httptest.NewRequest(method, test.site+path, strings.NewReader(body))
-				for _, line := range []string{test.header, header} {
+				for _, line := range []string{"User-Agent: Mozilla/5.0", test.header, header} {
 					if name, value, ok := strings.Cut(line, ": "); ok {
 						r.Header.Set(name, value)
 					}

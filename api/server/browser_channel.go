@@ -30,10 +30,12 @@ func isLoopbackRequest(r *http.Request) bool {
 
 // checkBrowserChannel returns an error if a token from this browser would cross the network unencrypted.
 func (c *apiCall) checkBrowserChannel() error {
-	// A proxy on this host may hide the address, but then says which scheme it has.
+	// A proxy on this host may replace the address with a local one. A browser then lacks the header that it would
+	// send to such an address.
 	isLocal := c.origin == OriginSocket || isLoopbackRequest(c.r)
-	hasProxy := c.r.Header.Get("X-Forwarded-Proto") != "" && c.r.Header.Get("Sec-Fetch-Site") == ""
-	if browserUsesTLS(c.r) || (isLocal && !hasProxy) {
+	isAddressHidden := c.r.Header.Get("X-Forwarded-Proto") != "" && c.r.Header.Get("Sec-Fetch-Site") == "" &&
+		strings.HasPrefix(c.r.UserAgent(), "Mozilla/")
+	if browserUsesTLS(c.r) || (isLocal && !isAddressHidden) {
 		return nil
 	}
 	view, err := c.localView()
