@@ -162,7 +162,9 @@ func (c *comparison) checkRun(run finishedRun, salt saltAnswer) {
 		c.t.Errorf("%s ran on %v, but Salt reaches %v", subject, executed, salt.reached)
 	}
 	for _, target := range run.Machines {
-		if !slices.Contains(salt.reached, target.Machine) && !slices.Contains(salt.silent, target.Machine) {
+		// A machine that has just left the job is listed once more, while the masters confirm that.
+		hasLeft := target.State == "unmatched" && slices.Contains(c.lastReached[run.Job], target.Machine)
+		if !hasLeft && !slices.Contains(salt.reached, target.Machine) && !slices.Contains(salt.silent, target.Machine) {
 			c.t.Errorf("%s includes %s as %s (%s), but Salt neither reaches nor expects it",
 				subject, target.Machine, target.State, target.Text)
 		}
