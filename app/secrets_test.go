@@ -90,7 +90,7 @@ func (r *secretsRig) send(role, request, body string) string {
 	}
 	resp := streamRecorder{httptest.NewRecorder(), cancel}
 	r.api.Handler(origin).ServeHTTP(resp, req)
-	return fmt.Sprint(resp.Body, "\n", resp.Header())
+	return fmt.Sprint(resp.Body, "\n", resp.Header(), "\nstatus ", resp.Code)
 }
 
 // streamRecorder ends a stream after its first batch.
@@ -175,6 +175,9 @@ func TestOnlyAdminReadsSecrets(t *testing.T) {
 	seen := map[string]string{} // by role
 	read := func(role, request, answer string) {
 		seen[role] += answer
+		if strings.Contains(answer, "\nstatus 5") {
+			t.Errorf("%s fails for the %s: %.300s", request, role, answer)
+		}
 		for secret, kind := range r.secrets {
 			isAllowed := role == "admin" || (role == "operator" && kind == "Heartbeat")
 			if strings.Contains(answer, secret) && !isAllowed {

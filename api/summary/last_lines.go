@@ -117,6 +117,9 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline)
 	defer cancel()
 	data, err := l.service.readOutputTail(ctx, t, tailBytesToRead(t))
+	if saltpeter.CodeOf(err) == saltpeter.CodeForbidden { // a later try wouldn't help
+		return outputTail{message: fallbackResultMessage(t)}, true
+	}
 	if err != nil {
 		return outputTail{}, false
 	}
