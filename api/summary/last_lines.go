@@ -118,7 +118,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	defer cancel()
 	data, err := l.service.readOutputTail(ctx, t, tailBytesToRead(t))
 	if saltpeter.CodeOf(err) == saltpeter.CodeForbidden { // a later try wouldn't help
-		return outputTail{message: fallbackResultMessage(t)}, true
+		return outputTail{message: cmp.Or(fallbackResultMessage(t), "(only admins read this output)")}, true
 	}
 	if err != nil {
 		return outputTail{}, false
