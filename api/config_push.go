@@ -40,7 +40,7 @@ type ConfigPushed struct {
 	// DroppedFiles names the files of the active configuration that are missing or empty in the push. It is omitted if
 	// those files are unknown, because older nodes recorded the revision.
 	DroppedFiles []string `json:"dropped_files,omitzero"`
-	// PartlyCompared names the settings, channels and keys of jobs that may differ in parts that the caller may not read.
+	// PartlyCompared names the settings, channels and job keys that may differ in parts that the caller may not read.
 	PartlyCompared []string `json:"partly_compared,omitempty"`
 }
 

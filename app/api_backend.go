@@ -282,6 +282,9 @@ func (b apiBackend) Output(ctx context.Context, ref saltpeter.TargetRef) (summar
 	if _, ok := b.state.View().Target(ref); !ok {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no such target")
 	}
+	if b.outputs.Incomplete() {
+		summary.EndTurn(ctx) // reading may wait for another node
+	}
 	reader, err := b.outputs.Open(ctx, ref)
 	if err != nil {
 		return nil, err

@@ -39,8 +39,8 @@ type secretsRig struct {
 
 func newSecretsRig(t *testing.T) *secretsRig {
 	r := &secretsRig{realNode: newRealNode(t, "10m", jobWithSecrets), tokens: map[string]string{}}
-	misspelled := "k: {sec: 0, min: 0, hour: 0, dom: 1, mon: 1, dow: '*', year: 2099, targets: local-1, command: id,\n" +
-		"  environment: {PASSWORD: MarkerInTypo}}"
+	misspelled := "k: {sec: 0, min: 0, hour: 0, dom: 1, mon: 1, dow: '*', year: 2099, targets: local-1,\n" +
+		"  command: id, environment: {PASSWORD: MarkerInTypo}}"
 	if err := os.WriteFile(r.dir+"/config/b.yaml", []byte(misspelled), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +241,8 @@ func TestPreviewOfOthersConfirmsNoValueInEnv(t *testing.T) {
 
 		right, wrong := preview("PASSWORD", "right", true), preview("PASSWORD", "wrong", true)
 
-		if !reflect.DeepEqual(right, wrong) || !right.Valid || !right.Changes.Empty() || len(right.PartlyCompared) != 2 {
+		isUnchanged := right.Valid && right.Changes.Empty()
+		if !reflect.DeepEqual(right, wrong) || !isUnchanged || len(right.PartlyCompared) != 2 {
 			t.Errorf("previews = %+v and %+v, want equal ones that are partly compared", right, wrong)
 		}
 		if got := preview("RENAMED", "right", true); !slices.Equal(slices.Collect(maps.Keys(got.Keys)), []string{"k"}) {

@@ -533,7 +533,7 @@ func TestTokenIsSentOnlyOverPrivateChannel(t *testing.T) {
 		_, trusting := client.New(client.Config{Addrs: addrs, Token: "t", TrustNetwork: true})
 
 		if (withToken == nil) != isPrivate || withoutToken != nil || trusting != nil {
-			t.Errorf("%s: %v with a token, %v without, %v in a trusted network", list, withToken, withoutToken, trusting)
+			t.Errorf("%s: %v with a token, %v without, %v with trust", list, withToken, withoutToken, trusting)
 		}
 	}
 }

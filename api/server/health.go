@@ -97,6 +97,9 @@ func (c *apiCall) respondHealth(problems []string) error {
 
 func (c *apiCall) serveMetrics() error {
 	return c.computeInTurn(func() error {
+		if err := summary.AwaitNodesTurn(c.ctx()); err != nil { // the leader asks the others for their health
+			return err
+		}
 		c.srv.cfg.Metrics.ServeHTTP(endsTurnOnWrite{c.w, func() { summary.EndTurn(c.ctx()) }}, c.r)
 		return nil
 	})

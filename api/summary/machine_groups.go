@@ -123,7 +123,9 @@ func (g *machineGrouper) filterBy(ctx context.Context, s *Summarizer, query stri
 	}
 	const isRegexp = false
 	g.pattern, _ = grep.Compile(query, isRegexp, s.IgnoreCase) // a text that no line can have matches nothing
+	asked := time.Now()
 	return s.SearchWith(ctx, g.pattern, func() error {
+		g.lastLines.deadline = g.lastLines.deadline.Add(time.Since(asked)) // waiting doesn't count
 		add()
 		return nil
 	})

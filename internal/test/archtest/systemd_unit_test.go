@@ -11,7 +11,8 @@ import (
 // nonRestrictingSettings are the settings of the systemd unit that don't restrict the commands of jobs.
 var nonRestrictingSettings = []string{
 	"Type", "ExecStart", "ExecReload", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "TimeoutStopSec",
-	"KillMode", "LimitNOFILE", "RuntimeDirectory", "StateDirectory", "StateDirectoryMode", "LogsDirectory", "LogsDirectoryMode",
+	"KillMode", "LimitNOFILE", "RuntimeDirectory", "StateDirectory", "StateDirectoryMode", "LogsDirectory",
+	"LogsDirectoryMode",
 }
 
 // The manual has a systemd drop-in for hosts that run commands locally. It must turn off every restriction in the unit,
