@@ -45,7 +45,9 @@ func withoutPrivateLines(problems []saltpeter.Problem, showCommands bool) []salt
 		isKnownKey := config.IsJobKey(key) || config.IsSettingKey(key)
 		isShownCommand := showCommands && slices.Contains(commandKeys, key)
 		isOwnLine := isShownCommand || strings.HasPrefix(strings.TrimSpace(p.Source), key+":")
-		mentions := func(key string) bool { return strings.Contains(p.Path, "."+key) || strings.Contains(p.Source, key) }
+		mentions := func(key string) bool {
+			return strings.Contains(p.Path, "."+key) || strings.Contains(p.Source, key)
+		}
 		if !isKnownKey || !isOwnLine || slices.ContainsFunc(hiddenKeys, mentions) {
 			problems[i].Source = ""
 		}

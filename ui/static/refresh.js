@@ -143,7 +143,7 @@ async function fetchView() {
   const response = await fetch(location.href, { headers: { 'X-View': '1', 'If-None-Match': etag } });
   const { status, headers } = response;
   if (status === 401) location.reload();
-  if (status === 429) return 'failed'; // the node is busy, so keep what is shown
+  if (status === 429) return 'failed';
   if (status !== 304 && !headers.has('X-Index')) return status >= 500 ? 'failed' : 'done';
   if (status !== 304 && !applyView(await response.text(), response)) return 'delayed';
   shownIndex = Math.max(shownIndex, Number(headers.get('X-Index')));
