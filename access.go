@@ -1,6 +1,7 @@
 package saltpeter
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,6 +74,18 @@ type Token struct {
 // ValidAt reports whether the token is neither revoked nor expired at the given time, in Unix milliseconds.
 func (t *Token) ValidAt(atMillis int64) bool {
 	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || atMillis < t.ExpiresMillis)
+}
+
+// SignOnOrigin is the first word in the Origin of every token that single sign-on creates.
+const SignOnOrigin = "sign-on"
+
+// IsSession reports whether single sign-on created the token.
+func (t *Token) IsSession() bool { return strings.HasPrefix(t.Origin, SignOnOrigin+" ") }
+
+// SessionUser returns the account in the name of a session's token, such as "alice" for "alice-k3xq7a".
+func SessionUser(tokenName string) string {
+	user, _, _ := strings.CutLast(tokenName, "-")
+	return user
 }
 
 // RoleSpec returns the token's role and groups as text, such as "operator:db,web".
@@ -159,3 +172,7 @@ type Actor struct {
 	// CommandID is a random number that is the same each time that one command of the actor is sent, or 0.
 	CommandID uint64 `cbor:",omitempty"`
 }
+
+// Owner identifies the actor on every node and in every session. It is "token NAME", "person NAME" for an account of
+// single sign-on, or "login NAME" for a user of the socket and for anonymous callers.
+func (a Actor) Owner() string { return cmp.Or(strings.TrimSuffix(a.KeyPrefix, " "), "login "+a.Name) }

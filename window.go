@@ -2,6 +2,7 @@ package saltpeter
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -58,6 +59,59 @@ type Window struct {
 	Planned bool `cbor:"11,keyasint,omitempty" since:"29,planned maintenance"`
 	// ListedAs is the former name of a renamed job, if the files put it under maintenance by that name.
 	ListedAs string `cbor:"12,keyasint,omitempty" since:"-"`
+	// Owner is the [Actor.Owner] who began the window, or ClusterOwner. It is empty for a window from the files, and
+	// for one that was stored before Rules10.
+	Owner string `cbor:"13,keyasint,omitempty" since:"-"`
+	// LeftStanding reports that somebody has resumed the job without ending this pause.
+	LeftStanding bool `cbor:"14,keyasint,omitempty" since:"-"`
+}
+
+// ClusterOwner owns the maintenance that follows a restore or a recovery.
+const ClusterOwner = "cluster"
+
+// IsOwnedBy reports whether the window belongs to an [Actor.Owner], or to ClusterOwner. A window that was stored
+// without an owner belongs to whoever has the name of its actor.
+func (w *Window) IsOwnedBy(owner string) bool {
+	switch kind, name, _ := strings.Cut(owner, " "); {
+	case w.Owner != "" || w.File:
+		return w.Owner == owner
+	case w.Scope == ScopeAll && (w.Actor == "saltpeter recover" || w.Reason == "restored from a backup"):
+		return owner == ClusterOwner
+	case kind == "person":
+		return SessionUser(w.Actor) == name
+	default:
+		return w.Actor == name && owner != ClusterOwner
+	}
+}
+
+// WindowFilter selects windows to end. They have its scope, name and kind, and are not from the configuration files.
+// By default, only the caller's own are selected.
+type WindowFilter struct {
+	Scope Scope  `cbor:"1,keyasint"`
+	Name  string `cbor:"2,keyasint,omitempty"`
+	Pause bool   `cbor:"3,keyasint,omitempty"`
+	// Force selects the windows of every owner.
+	Force bool `cbor:"4,keyasint,omitempty" since:"-"`
+	// If FromMillis is set, the filter selects only the window with that start and this Owner, whoever the caller is.
+	FromMillis int64  `cbor:"5,keyasint,omitempty" since:"-"`
+	Owner      string `cbor:"6,keyasint,omitempty" since:"-"`
+}
+
+// Selects reports whether the filter selects w. The caller is an [Actor.Owner].
+func (f WindowFilter) Selects(w *Window, caller string) bool {
+	switch {
+	case w.File || w.Scope != f.Scope || w.Name != f.Name || w.Pause != f.Pause:
+		return false
+	case f.FromMillis != 0:
+		return w.FromMillis == f.FromMillis && w.Owner == f.Owner
+	default:
+		return f.Force || w.IsOwnedBy(caller)
+	}
+}
+
+// IsOpen reports whether the window is in effect at nowMillis, or will be later.
+func (w *Window) IsOpen(nowMillis int64) bool {
+	return w.OffMillis == 0 && (w.UntilMillis == 0 || nowMillis < w.UntilMillis)
 }
 
 // End returns the time when the window ends or ended, in Unix milliseconds. It returns 0 if the window has no end yet.

@@ -16,6 +16,9 @@ type Window struct {
 	// Lifted is when the window was ended explicitly, or null if it was not.
 	Lifted Time   `json:"lifted"`
 	Actor  string `json:"actor"`
+	// Owner is "token NAME", "person NAME" (single sign-on), "login NAME" (the socket, or anonymous) or "cluster". It is
+	// omitted for the configuration files, and if an older release began the window.
+	Owner  string `json:"owner,omitempty"`
 	Reason string `json:"reason"`
 	// Planned reports whether the window is scheduled to start in the future.
 	Planned bool `json:"planned,omitempty"`
@@ -32,11 +35,25 @@ type Maintenance struct {
 	Shortened []Window `json:"shortened,omitempty"`
 }
 
+// Pause is the response to pausing a job.
+type Pause struct {
+	Window
+	// Shortened lists the earlier pause, if the request replaced it with one that ends sooner.
+	Shortened []Window `json:"shortened,omitempty"`
+}
+
 // Lifted is the response to ending a maintenance window or pause.
 type Lifted struct {
 	// Lifted is the number of windows that were ended.
 	Lifted int `json:"lifted"`
-	// Active lists the windows that still cover the requested scope and name. They were not ended because they come
-	// from the configuration files, or have a broader pattern.
+	// Ended lists those windows.
+	Ended []Window `json:"ended,omitempty"`
+	// Active lists the windows that still cover the requested scope and name. They were not ended because they have
+	// another owner, come from the configuration files, or have a broader pattern.
 	Active []Window `json:"active"`
+	// Related lists the other windows that cover the same thing: planned ones, and those of another scope or kind.
+	Related []Window `json:"related,omitempty"`
 }
+
+// SudoUserHeader names the user who ran sudo. A node believes it only from an admin on its socket.
+const SudoUserHeader = "X-Saltpeter-Sudo-User"

@@ -215,14 +215,11 @@ func (b apiBackend) SetWindows(
 	return result.Windows, err
 }
 
-// LiftWindow ends the matching maintenance windows, and returns how many there were. If the pause argument is true, it
-// resumes a paused job instead.
 func (b apiBackend) LiftWindow(
-	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
-) (int, error) {
-	cmd := &fsm.LiftWindow{Scope: scope, Name: name, Pause: pause}
-	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor, cmd)
-	return result.Count, err
+	ctx context.Context, actor saltpeter.Actor, filter saltpeter.WindowFilter,
+) (int, []saltpeter.Window, error) {
+	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor, new(fsm.LiftWindow(filter)))
+	return result.Count, result.Ended, err
 }
 
 // MarkKnown records that a user knows about a job's failure. If off is true, it removes that mark.

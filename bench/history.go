@@ -166,7 +166,7 @@ func (c *benchCluster) resumeAfterRestore(ctx context.Context) error {
 		if _, err := api.Reload(ctx, false); err != nil {
 			return err
 		}
-		_, err := api.MaintenanceOff(ctx, "all", "")
+		_, err := api.MaintenanceOff(ctx, "all", "", true)
 		return err
 	})
 }

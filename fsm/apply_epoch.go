@@ -77,9 +77,11 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 
 	// Start nothing for past scheduled times, and nothing new until the maintenance is lifted.
 	a.advanceSchedulesToNow()
-	s.setWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason,
-	})
+	stop := saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason}
+	if s.windowsHaveOwners() {
+		stop.Owner = saltpeter.ClusterOwner
+	}
+	s.setWindow(stop)
 
 	a.changed.Plan = true
 	a.changed.Epoch = true

@@ -178,6 +178,9 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.carryOverJobProgress(&old)
 	restored.carryOverPlannedStarts(&old)
 	restored.carryOverClusterData(&old)
+	if restored.windowsHaveOwners() {
+		restored.carryOverWindows(&old, a.env.Millis)
+	}
 	if restored.usesStarts() {
 		restored.carryOverProblems(&old)
 		for _, j := range slices.All(restored.jobs.Values()) {

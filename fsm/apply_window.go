@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -45,12 +46,22 @@ func (a *applier) storeUserWindow(w saltpeter.Window) saltpeter.Window {
 	w.File = false
 	w.OffMillis = 0 // not canceled
 	w.Actor = a.env.Actor
+	w.Owner = a.windowOwner()
+	w.LeftStanding = false
 
 	stored, changed := a.s.setWindow(w)
 	if changed {
 		a.emitWindowEvent(saltpeter.EventWindowSet, stored)
 	}
 	return stored
+}
+
+// windowOwner returns the owner of the windows that the command sets. It returns "" before Rules10.
+func (a *applier) windowOwner() string {
+	if !a.s.windowsHaveOwners() {
+		return ""
+	}
+	return saltpeter.Actor{Name: a.env.Actor, KeyPrefix: a.env.KeyPrefix}.Owner()
 }
 
 // These limits keep it cheap to check a start against the maintenance windows.
@@ -110,13 +121,15 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 // checkPatternWindowLimit enforces the limit on maintenance windows that use wildcards. It returns a refusal if adding
 // the given windows would exceed the limit.
 func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
-	isOpen := func(w *saltpeter.Window) bool { return isActiveOrPlanned(w, a.env.Millis) }
+	isOpen := func(w *saltpeter.Window) bool { return w.IsOpen(a.env.Millis) }
+	owner := a.windowOwner()
+	isOwnAndOpen := func(w *saltpeter.Window) bool { return isOpen(w) && mayReplace(owner, w) }
 
-	// A pattern that already has an open window doesn't count as new.
+	// A pattern for which the caller already has an open window doesn't count as new.
 	newPatterns := 0
 	for i := range list {
 		w := &list[i]
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOpen) {
+		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOwnAndOpen) {
 			newPatterns++
 		}
 	}
@@ -204,23 +217,40 @@ func (c *LiftWindow) apply(a *applier) any {
 		return refusal
 	}
 
-	lifted := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
-	// count includes windows that were already canceled at this instant, so it can be positive without anyEnded.
-	anyEnded, count := a.s.cancelWindows(lifted, a.env.Millis)
-	result := LiftWindowResult{Count: count}
-
-	// result.File tells the user that the configuration files keep the same window active.
-	fromFiles := lifted
-	fromFiles.File = true
-	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
-		if areEquivalentWindows(w, &fromFiles) && isWindowActive(w, a.env.Millis) {
-			result.File = true
+	now, caller := a.env.Millis, a.windowOwner()
+	selected := a.s.selectWindowsToEnd(saltpeter.WindowFilter(*c), caller, now)
+	result := LiftWindowResult{Count: len(selected)}
+	var events []saltpeter.Window // one for each owner who loses a window
+	for _, w := range selected {
+		ended := canceledWindow(w, now)
+		event := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause, Actor: a.env.Actor}
+		if a.s.windowsHaveOwners() {
+			result.Ended = append(result.Ended, *ended)
+		}
+		if !mayReplace(caller, w) {
+			event.Owner = cmp.Or(w.Owner, w.Actor)
+		}
+		if w.IsOpen(now) {
+			a.s.windows.replace(w, ended)
+			if !slices.Contains(events, event) {
+				events = append(events, event)
+			}
 		}
 	}
+	for _, event := range slices.All(events) {
+		a.emitWindowEvent(saltpeter.EventWindowLifted, event)
+	}
 
-	if anyEnded {
-		lifted.Actor = a.env.Actor
-		a.emitWindowEvent(saltpeter.EventWindowLifted, lifted)
+	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
+		switch {
+		case w.Pause != c.Pause || !isWindowActive(w, now):
+		case w.File:
+			result.File = true
+		case w.Pause && !w.LeftStanding && a.s.windowsHaveOwners():
+			standing := *w
+			standing.LeftStanding = true
+			a.s.windows.replace(w, &standing)
+		}
 	}
 	return result
 }

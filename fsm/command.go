@@ -302,19 +302,15 @@ type Kill struct {
 	Machines []string `cbor:"2,keyasint,omitempty"`
 }
 
-// SetWindow is the command that starts a maintenance window or a pause. It replaces an active one with the same scope
-// and name.
+// SetWindow is the command that starts a maintenance window or a pause. It replaces the caller's active one with the
+// same scope and name.
 type SetWindow struct {
 	Window saltpeter.Window `cbor:"1,keyasint"`
 }
 
-// LiftWindow is the command that ends the maintenance windows with the given scope and name, whether they are active or
-// planned. If Pause is set, it ends a job's pause instead. It doesn't affect windows from the configuration files.
-type LiftWindow struct {
-	Scope saltpeter.Scope `cbor:"1,keyasint"`
-	Name  string          `cbor:"2,keyasint,omitempty"`
-	Pause bool            `cbor:"3,keyasint,omitempty"`
-}
+// LiftWindow is the command that ends the active and planned windows that the filter selects. If the cluster's own
+// window is among the candidates, it counts as the caller's only one.
+type LiftWindow saltpeter.WindowFilter
 
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.

@@ -90,6 +90,8 @@ type LiftWindowResult struct {
 	Count int
 	// File is true if the configuration files keep a window with the same scope and name active.
 	File bool
+	// Ended holds the canceled windows. It is empty before Rules10.
+	Ended []saltpeter.Window `cbor:",omitempty" json:",omitempty"`
 }
 
 // Retained is the result of Retain, which deletes old history. Snapshots store it as an array, so its fields must not

@@ -88,7 +88,7 @@ func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 		return nil
 	}
 	// Windows from the configuration files and windows that have ended don't count.
-	countsForLimit := func(w *saltpeter.Window) bool { return !w.File && isActiveOrPlanned(w, a.env.Millis) }
+	countsForLimit := func(w *saltpeter.Window) bool { return !w.File && w.IsOpen(a.env.Millis) }
 
 	// A window that replaces an existing one adds nothing. A planned window replaces only one with the same start.
 	added := 0
@@ -96,7 +96,7 @@ func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 		w := &windows[i]
 		isReplaced := func(old *saltpeter.Window) bool {
 			sameStart := !w.Planned || old.FromMillis == w.FromMillis
-			return countsForLimit(old) && old.Pause == w.Pause && sameStart
+			return countsForLimit(old) && old.Pause == w.Pause && sameStart && mayReplace(a.windowOwner(), old)
 		}
 		if !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isReplaced) {
 			added++

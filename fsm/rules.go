@@ -273,6 +273,9 @@ func (s *state) marksPartialStarts() bool { return s.rulesActive(CodeRules10) }
 // keepsSlotsOfLostMachines reports whether a lost machine holds its resource slots while its command may be running.
 func (s *state) keepsSlotsOfLostMachines() bool { return s.rulesActive(CodeRules10) }
 
+// windowsHaveOwners reports whether a maintenance or pause belongs to whoever began it, and outlasts a restore.
+func (s *state) windowsHaveOwners() bool { return s.rulesActive(CodeRules10) }
+
 // followsRenamedJobs reports whether a renamed job keeps its pause, and the maintenance that names it.
 func (s *state) followsRenamedJobs() bool { return s.rulesActive(CodeRules10) }
 

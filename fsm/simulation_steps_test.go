@@ -357,7 +357,7 @@ func (sim *simulation) changeWindows() {
 		if name != "" && sim.chance(30, "wild") {
 			name = name[:1] + "*"
 		}
-		sim.apply(&LiftWindow{Scope: scope, Name: name, Pause: pause})
+		sim.apply(&LiftWindow{Scope: scope, Name: name, Pause: pause, Force: sim.chance(30, "force")})
 		return
 	}
 	win := saltpeter.Window{Scope: scope, Name: name, Pause: pause, Reason: pick(sim, "reason", "", "SAN")}

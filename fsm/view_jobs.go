@@ -101,7 +101,9 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	j.addProblemsToStatus(&status)
 
 	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
-		if w.Pause && !isCanceled(w) {
+		other := status.Paused // of several owners' pauses, the one that ends last says when the job starts again
+		endsLater := other == nil || w.End() == 0 || (other.End() != 0 && w.End() >= other.End())
+		if w.Pause && !isCanceled(w) && endsLater {
 			status.Paused = w
 		}
 	}

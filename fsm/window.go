@@ -8,6 +8,7 @@ import (
 
 // A maintenance window keeps runs from starting. Its scope is all jobs, a group, a job or a machine. A job's pause is
 // stored as a window too. A window begins at once or is planned for later, and ends when it expires or is canceled.
+// Windows of different owners overlap, and never replace each other.
 //
 // An ended window is kept for a while, because the leader may handle a scheduled time late, and must still skip it.
 // Views share the stored windows, so a change always replaces a window with a modified copy.
@@ -15,18 +16,12 @@ import (
 // isCanceled reports whether the maintenance window w has been canceled. If so, w.OffMillis says when.
 func isCanceled(w *saltpeter.Window) bool { return w.OffMillis != 0 }
 
-// isActiveOrPlanned reports whether the maintenance window w is in effect at nowMillis, or will be later.
-func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
-	hasExpired := w.UntilMillis != 0 && nowMillis >= w.UntilMillis
-	return !isCanceled(w) && !hasExpired
-}
-
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
 func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 	// Only a window that was planned for later waits for its start time. Any other window begins as soon as it is
 	// committed, even if the current leader's clock is behind. A cancellation also takes effect at once.
 	startsLater := w.Planned && unixMillis < w.FromMillis
-	return isActiveOrPlanned(w, unixMillis) && !startsLater
+	return w.IsOpen(unixMillis) && !startsLater
 }
 
 // windowBlocksScheduledRun reports whether a maintenance window prevents a scheduled run. The tick argument is the
@@ -45,7 +40,7 @@ func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	return canceledAfterTick && hadStarted
 }
 
-// setWindow stores a maintenance window or a pause. If an equivalent window already exists, setWindow updates that one
+// setWindow stores a maintenance window or a pause. If its owner has an equivalent one, setWindow updates that one
 // instead. It returns the stored window, and whether anything changed.
 func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, changed bool) {
 	// A window that starts later replaces the one planned for the same time. A window that starts now replaces the
@@ -57,7 +52,7 @@ func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, change
 		return isWindowActive(old, win.FromMillis)
 	}
 	for _, old := range s.windows.forScope(win.Scope, win.Name) {
-		if areEquivalentWindows(old, &win) && replaces(old) {
+		if areEquivalentWindows(old, &win) && mayReplace(win.Owner, old) && replaces(old) {
 			win.FromMillis = old.FromMillis // keep the original start time
 			if *old == win {
 				return win, false
@@ -78,6 +73,9 @@ func areEquivalentWindows(a, b *saltpeter.Window) bool {
 	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
 
+// mayReplace reports whether a new window of the given owner may replace old. Before Rules10, the owner is empty.
+func mayReplace(owner string, old *saltpeter.Window) bool { return owner == "" || old.IsOwnedBy(owner) }
+
 // canceledWindow returns a copy of w that is canceled at nowMillis.
 func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	c := *w
@@ -85,25 +83,38 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels all active and planned maintenance windows that are equivalent to the template (see
-// areEquivalentWindows). It returns whether anything changed, and the number of canceled windows.
-func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
-	for _, old := range s.windows.forScope(template.Scope, template.Name) {
-		if !areEquivalentWindows(old, &template) {
-			continue
-		}
-		switch {
-		case isActiveOrPlanned(old, nowMillis):
-			s.windows.replace(old, canceledWindow(old, nowMillis))
-			changed = true
-			count++
-		// Also count windows that were already canceled at this instant, so that a repeated command gets the same
-		// count.
-		case old.OffMillis == nowMillis:
-			count++
-		}
+// selectWindowsToEnd returns the active and planned windows that the filter selects for the caller. It includes those
+// that were canceled at this instant, so that a repeated command gets the same answer.
+func (s *state) selectWindowsToEnd(f saltpeter.WindowFilter, caller string, nowMillis int64) []*saltpeter.Window {
+	windows := slices.DeleteFunc(slices.Clone(s.windows.forScope(f.Scope, f.Name)), func(w *saltpeter.Window) bool {
+		return !w.IsOpen(nowMillis) && w.OffMillis != nowMillis
+	})
+	isClusters := func(w *saltpeter.Window) bool { return w.IsOwnedBy(saltpeter.ClusterOwner) }
+	switch {
+	case !s.windowsHaveOwners():
+		f.Force, f.FromMillis = true, 0
+	case slices.ContainsFunc(windows, isClusters):
+		caller = saltpeter.ClusterOwner // anybody ends this window, and keeps their own
 	}
-	return changed, count
+	return slices.DeleteFunc(windows, func(w *saltpeter.Window) bool { return !f.Selects(w, caller) })
+}
+
+// carryOverWindows adds the old state's active and planned windows to the restored state s. Each takes the place of
+// what the backup has for the same owner and time.
+func (s *state) carryOverWindows(old *state, nowMillis int64) {
+	isDropped := func(w *saltpeter.Window) bool { return w.File || !w.IsOpen(nowMillis) }
+	list := slices.DeleteFunc(slices.Clone(s.windows.list), func(w *saltpeter.Window) bool {
+		return slices.ContainsFunc(old.windows.forScope(w.Scope, w.Name), func(current *saltpeter.Window) bool {
+			sameOwner := w.IsOwnedBy(current.Owner)
+			if current.Owner == "" {
+				sameOwner = w.Owner == "" && w.Actor == current.Actor
+			}
+			bothActive := isWindowActive(w, nowMillis) && isWindowActive(current, nowMillis)
+			sameTime := bothActive || w.FromMillis == current.FromMillis
+			return !isDropped(current) && areEquivalentWindows(w, current) && sameOwner && sameTime
+		})
+	})
+	s.windows = newWindowSet(append(list, slices.DeleteFunc(slices.Clone(old.windows.list), isDropped)...))
 }
 
 // maxClockSkewMillis is how far log entry timestamps may go backward in normal operation. They can go backward because
@@ -145,7 +156,7 @@ func (s *state) pruneWindows(nowMillis int64) {
 
 	excess := len(list) - maxStoredWindows
 	list = slices.DeleteFunc(list, func(w *saltpeter.Window) bool {
-		if excess <= 0 || isActiveOrPlanned(w, nowMillis) {
+		if excess <= 0 || w.IsOpen(nowMillis) {
 			return false
 		}
 		excess--

@@ -54,7 +54,7 @@ func (s *state) moveWindowsOfRenamedJobs(oldJobs []saltpeter.JobDigest, nowMilli
 
 	list := slices.Clone(s.windows.list)
 	for i, w := range s.windows.list {
-		if w.Scope != saltpeter.ScopeJob || w.Pattern || !isActiveOrPlanned(w, nowMillis) {
+		if w.Scope != saltpeter.ScopeJob || w.Pattern || !w.IsOpen(nowMillis) {
 			continue
 		}
 		keys := keysOfRemoved[w.Name]

@@ -181,16 +181,16 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 	}
 
 	cancel := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"}
-	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
+	if got := h.apply(cancel).(LiftWindowResult); got.Count != 1 || got.File {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 
-	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
+	if got := h.apply(cancel).(LiftWindowResult); got.Count != 1 || got.File {
 		t.Fatalf("repeated LiftWindow = %+v, want 1 window lifted again", got)
 	}
 
 	h.now++
-	if got := h.apply(cancel); got != (LiftWindowResult{}) {
+	if got := h.apply(cancel).(LiftWindowResult); got.Count != 0 || got.File {
 		t.Fatalf("later LiftWindow = %+v, want nothing lifted", got)
 	}
 
@@ -240,7 +240,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	}
 
 	applyFiles(saltpeter.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}); got != (LiftWindowResult{File: true}) {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 0 || !got.File {
 		t.Fatalf("LiftWindow = %+v, want nothing lifted and File set", got)
 	}
 

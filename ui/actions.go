@@ -180,9 +180,7 @@ func pauseJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 
 func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	const isPause = true
-	_, err := pageReq.EndWindow(ctx, "job", job, isPause)
-	return jobURL(job), err
+	return jobURL(job), endShownWindow(ctx, pageReq, r, api.Window{Scope: "job", Name: job, Pause: true})
 }
 
 func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {

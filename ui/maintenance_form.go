@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -123,9 +124,17 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 
 // endMaintenance handles the form that ends a maintenance window or a pause.
 func endMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
-	isPause := r.PostFormValue("pause") == "true"
-	_, err := pageReq.EndWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"), isPause)
-	return "/ui/maintenance", err
+	return "/ui/maintenance", endShownWindow(ctx, pageReq, r, api.Window{
+		Scope: r.PostFormValue("scope"), Name: r.PostFormValue("name"), Pause: r.PostFormValue("pause") == "true",
+	})
+}
+
+// endShownWindow ends the one window like w that the form's dialog has described (see the template "window-owner").
+func endShownWindow(ctx context.Context, pageReq *server.PageRequest, r *http.Request, w api.Window) error {
+	from, _ := strconv.ParseInt(r.PostFormValue("from"), 10, 64) // without a start, only the user's own windows end
+	w.From, w.Owner = api.Time(from), r.PostFormValue("owner")
+	_, err := pageReq.EndWindow(ctx, w)
+	return err
 }
 
 // MaintenanceDenyReason explains why the user may not begin or end maintenance for the named machines, groups or jobs.

@@ -12,15 +12,16 @@ func (n *Node) AddWindow(w saltpeter.Window) {
 	n.updateState(func(state *fakeState) { state.windows = append(state.windows, w) })
 }
 
-// SetWindow implements server.Node. It adds a maintenance window or pause, and replaces an earlier one with the same
+// SetWindow implements server.Node. It adds a maintenance window or pause, and replaces the caller's with the same
 // scope and name. Windows from the configuration files are never replaced.
 func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return w, err
 	}
+	w.Owner = actor.Owner()
 	n.updateState(func(state *fakeState) {
 		isReplaced := func(other saltpeter.Window) bool {
-			return !other.File && other.Scope == w.Scope && other.Name == w.Name && other.Pause == w.Pause
+			return saltpeter.WindowFilter{Scope: w.Scope, Name: w.Name, Pause: w.Pause}.Selects(&other, w.Owner)
 		}
 		state.windows = slices.DeleteFunc(slices.Clone(state.windows), isReplaced)
 		state.windows = append(state.windows, w)
@@ -39,34 +40,33 @@ func (n *Node) SetWindows(
 	if err := n.recordWrite(actor); err != nil {
 		return nil, err
 	}
+	for i := range windows {
+		windows[i].Owner = actor.Owner()
+	}
 	n.updateState(func(state *fakeState) { state.windows = append(slices.Clone(state.windows), windows...) })
 	return windows, nil
 }
 
-// LiftWindow implements server.Node. It ends the matching maintenance windows or pauses, and returns how many it ended.
-// Windows from the configuration files stay.
+// LiftWindow implements server.Node.
 func (n *Node) LiftWindow(
-	_ context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
-) (int, error) {
+	_ context.Context, actor saltpeter.Actor, filter saltpeter.WindowFilter,
+) (count int, ended []saltpeter.Window, err error) {
 	if err := n.recordWrite(actor); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
-	lifted := 0
 	n.updateState(func(state *fakeState) {
 		state.windows = slices.Clone(state.windows)
 		for i := range state.windows {
-			w := &state.windows[i]
-			matches := w.Scope == scope && w.Name == name && w.Pause == pause
-			if matches && !w.File && w.ActiveAt(fixedNow.UnixMilli()) {
+			if w := &state.windows[i]; filter.Selects(w, actor.Owner()) && w.IsOpen(fixedNow.UnixMilli()) {
 				w.OffMillis = fixedNow.UnixMilli()
-				lifted++
+				ended = append(ended, *w)
 			}
 		}
-		if pause {
-			state.setJobPause(name, nil)
+		if filter.Pause && len(ended) > 0 {
+			state.setJobPause(filter.Name, nil)
 		}
 	})
-	return lifted, nil
+	return len(ended), ended, nil
 }
 
 // setJobPause sets the pause in a job's status, if the job exists. A nil pause resumes the job.

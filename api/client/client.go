@@ -28,6 +28,8 @@ type Config struct {
 	UserAgent string
 	// Token is the secret of an API token. If it is empty, requests are not authenticated.
 	Token string
+	// SudoUser is the user who ran sudo, if any. On a unix socket, that user owns the maintenance and pauses.
+	SudoUser string
 	// TrustNetwork allows sending the token to other hosts over plain HTTP.
 	TrustNetwork bool
 	// Stale allows a node to serve reads from its local state while there is no leader. Client.Stale reports when that
@@ -44,6 +46,7 @@ type Client struct {
 	nodes      []*nodeClient
 	userAgent  string
 	token      string
+	sudoUser   string
 	lastNode   atomic.Int64 // index of the node that responded last
 	allowStale bool         // copied from Config.Stale
 	// leaderless is true while the client assumes that the cluster has no leader, and so asks for stale reads at once.
@@ -64,7 +67,7 @@ func New(cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no node address given")
 	}
-	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
+	c := &Client{userAgent: cfg.UserAgent, sudoUser: cfg.SudoUser, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
 		if cfg.Token != "" && !cfg.TrustNetwork && !a.isPrivate() {
 			return nil, plainTokenError(a)

@@ -44,14 +44,15 @@ func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.Fa
 }
 
 // Pause pauses a job, so that its scheduled starts are skipped.
-func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Window], error) {
-	return sendJSON[api.Window](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/pause",
+func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Pause], error) {
+	return sendJSON[api.Pause](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/pause",
 		api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason})
 }
 
-// Resume resumes a paused job.
-func (c *Client) Resume(ctx context.Context, job string) (Answer[api.Lifted], error) {
-	return sendJSON[api.Lifted](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/resume", struct{}{})
+// Resume ends the caller's pause of a job, or with force everybody's.
+func (c *Client) Resume(ctx context.Context, job string, force bool) (Answer[api.Lifted], error) {
+	path := "jobs/" + pathEscape(job) + "/resume"
+	return c.endWindows(ctx, request{method: http.MethodPost, path: path, body: struct{}{}}, force)
 }
 
 // MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark covers

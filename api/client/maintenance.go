@@ -4,10 +4,8 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -41,23 +39,7 @@ func (p Plan) body() api.MaintenanceBody {
 // BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
-	got, err := sendJSON[api.Maintenance](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name), p.body())
-	if err != nil {
-		return got, err
-	}
-
-	// An old node knows neither lists nor wildcards. It has started a window for the literal name, so undo that.
-	isOldNode := got.Value.Windows == nil
-	isPatternOrList := saltpeter.IsPattern(name) || strings.Contains(name, ",")
-	if isOldNode && isPatternOrList {
-		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
-			return got, err
-		}
-		const message = "the node that answered is too old for lists and wildcards: no maintenance was started"
-		return got, saltpeter.Errorf(saltpeter.CodeConflict, message).
-			WithHint("name one %s at a time, or upgrade the node", scope)
-	}
-	return got, nil
+	return sendJSON[api.Maintenance](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name), p.body())
 }
 
 // Span specifies the duration and reason of a maintenance window or pause.
@@ -66,15 +48,22 @@ type Span struct {
 	Reason string
 }
 
-// MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
+// MaintenanceOn starts a maintenance window. It replaces the caller's window with the same scope and name.
 func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
 	return sendJSON[api.Window](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name),
 		Plan{For: s.For, Reason: s.Reason}.body())
 }
 
-// MaintenanceOff ends a maintenance window.
-func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer[api.Lifted], error) {
-	return sendJSON[api.Lifted](ctx, c, http.MethodDelete, maintenanceWindowPath(scope, name), nil)
+// MaintenanceOff ends the caller's maintenance windows, or with force everybody's.
+func (c *Client) MaintenanceOff(ctx context.Context, scope, name string, force bool) (Answer[api.Lifted], error) {
+	return c.endWindows(ctx, request{method: http.MethodDelete, path: maintenanceWindowPath(scope, name)}, force)
+}
+
+func (c *Client) endWindows(ctx context.Context, r request, force bool) (Answer[api.Lifted], error) {
+	if force {
+		r.query = url.Values{"force": {"true"}}
+	}
+	return doJSONRequest[api.Lifted](ctx, c, r)
 }
 
 func maintenanceWindowPath(scope, name string) string {
@@ -92,5 +81,11 @@ func (c *Client) Maintenance(ctx context.Context) (List[api.Window], error) {
 // PlannedMaintenance lists the active and the scheduled maintenance windows.
 func (c *Client) PlannedMaintenance(ctx context.Context) (List[api.Window], error) {
 	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, noLimit)
+	return all.Where(func(w *api.Window) bool { return w.Active || w.Planned }), err
+}
+
+// MaintenanceAndPauses is like PlannedMaintenance, but also lists the pauses of jobs.
+func (c *Client) MaintenanceAndPauses(ctx context.Context) (List[api.Window], error) {
+	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}, "pauses": {"1"}}, noLimit)
 	return all.Where(func(w *api.Window) bool { return w.Active || w.Planned }), err
 }

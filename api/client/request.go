@@ -230,6 +230,9 @@ func (c *Client) newHTTPRequest(ctx context.Context, addr Addr, r request, body 
 	if c.userAgent != "" {
 		req.Header.Set("User-Agent", c.userAgent)
 	}
+	if c.sudoUser != "" && addr.Socket != "" {
+		req.Header.Set(api.SudoUserHeader, c.sudoUser)
+	}
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}

@@ -602,11 +602,10 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 type leaderLosingNode struct{ *apitest.Node }
 
 func (n leaderLosingNode) LiftWindow(
-	ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
-) (int, error) {
-	lifted, err := n.Node.LiftWindow(ctx, by, scope, name, pause)
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
-	return lifted, err
+	ctx context.Context, by saltpeter.Actor, filter saltpeter.WindowFilter,
+) (int, []saltpeter.Window, error) {
+	defer n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	return n.Node.LiftWindow(ctx, by, filter)
 }
 
 // The response to a write must show the state after the write, even if the token check read an earlier view. It must

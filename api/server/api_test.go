@@ -133,7 +133,7 @@ func TestGoldenResponses(t *testing.T) {
 		{"maintenance-on", "PUT", "maintenance/group/db", `{"for":"2h","reason":"SAN firmware"}`},
 		{"maintenance-off", "DELETE", "maintenance/machine/server01", ""},
 		{"pause", "POST", "jobs/backup_databases/pause", `{"reason":"SAN"}`},
-		{"resume", "POST", "jobs/rotate_certs/resume", ""},
+		{"resume", "POST", "jobs/rotate_certs/resume?force=true", ""},
 		{"body-problems", "POST", "jobs/backup_databases/runs", `{"note":7,"machine":"db07","machines":"x"}`},
 	}
 	for _, test := range tests {

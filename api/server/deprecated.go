@@ -63,13 +63,6 @@ func (p *PageRequest) StartAgain(ctx context.Context, job, key, note string) (ap
 	return p.RerunFailed(ctx, job, key, note)
 }
 
-// LiftWindow is the former name of [PageRequest.EndWindow].
-//
-// Deprecated: Use [PageRequest.EndWindow].
-func (p *PageRequest) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
-	return p.EndWindow(ctx, scope, name, pause)
-}
-
 // Doctor is the former name of [PageRequest.DiagnoseMachine].
 //
 // Deprecated: Use [PageRequest.DiagnoseMachine].

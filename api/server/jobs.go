@@ -96,6 +96,7 @@ func (c *apiCall) resumeJob() error {
 	if _, err := c.jobFromPath(view); err != nil {
 		return err
 	}
-	const isPause = true
-	return c.respondOrError(c.endMaintenanceOrPause(saltpeter.ScopeJob, c.r.PathValue("job"), isPause))
+	return c.respondOrError(c.endWindows(saltpeter.WindowFilter{
+		Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true, Force: c.boolParam("force"),
+	}))
 }

@@ -2,7 +2,7 @@ package server
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -13,7 +13,7 @@ import (
 // or one machine, and its name says which. The name may be a wildcard pattern such as web-*. A job's pause is stored as
 // a window too, with Pause set.
 //
-// This file lists and ends windows. maintenance_set.go creates them.
+// This file lists windows. maintenance_set.go creates them, and maintenance_end.go ends them.
 
 // maintenanceScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a
 // scope means all jobs.
@@ -44,15 +44,15 @@ func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, err
 	return scope, name, err
 }
 
-// listMaintenanceWindows responds with the maintenance windows. It omits the windows that represent paused jobs. The
-// request path may filter the list by scope and name.
+// listMaintenanceWindows responds with the maintenance windows. It omits the pauses of jobs unless they are asked for. The
+// path may filter the list by scope and name.
 func (c *apiCall) listMaintenanceWindows() error {
 	scope, name, err := c.maintenanceScopeFromPath()
 	if err != nil {
 		return err
 	}
 
-	includeInactive := c.boolParam("all")
+	includeInactive, includePauses := c.boolParam("all"), c.boolParam("pauses")
 	hasScope := c.r.PathValue("scope") != ""
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		windows := map[string]api.Window{}
@@ -61,7 +61,7 @@ func (c *apiCall) listMaintenanceWindows() error {
 				continue
 			}
 			apiWindow := summary.WindowOf(&w, c.now())
-			if !w.Pause && (apiWindow.Active || includeInactive) {
+			if (!w.Pause || includePauses) && (apiWindow.Active || includeInactive) {
 				windows[maintenanceSortKey(&w)] = apiWindow
 			}
 		}
@@ -79,83 +79,22 @@ func maintenanceMatchesFilter(w *saltpeter.Window, scope saltpeter.Scope, name s
 // same window is set again.
 func maintenanceSortKey(w *saltpeter.Window) string {
 	// w.File is true for a window from the configuration files.
-	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
+	return fmt.Sprintf("%016d %t %s %s %t %s", w.FromMillis, w.File, w.Scope, w.Name, w.Pause, w.Owner)
 }
 
-func (c *apiCall) deleteMaintenanceWindow() error {
-	scope, name, err := c.requireMaintenanceScopeAndName()
-	if err != nil {
-		return err
+// windowActor returns the caller as the owner of windows. An admin on the socket is named after the token that they
+// send, if any, or else after the user who ran sudo.
+func (c *apiCall) windowActor() saltpeter.Actor {
+	actor := c.actor
+	if c.caller.authMethod != "socket" {
+		return actor
 	}
-	if err := c.decodeBody(nil); err != nil { // nil rejects a body that has any fields
-		return err
+	user := c.r.Header.Get(api.SudoUserHeader)
+	if user != "" && strings.HasPrefix(actor.Owner(), "login ") && checkTextField("user", user, maxNameLen) == nil {
+		actor.KeyPrefix = "login " + user + " "
 	}
-	const isPause = false
-	return c.respondOrError(c.endMaintenanceOrPause(scope, name, isPause))
-}
-
-// endMaintenanceOrPause ends maintenance windows in the given scope. nameList holds the names or patterns that select
-// the windows. Windows from the configuration files are not affected.
-//
-// If isPause is true, the method resumes a paused job instead, and nameList must be the name of that job.
-//
-// In the result, Lifted counts the windows that were ended, and Active lists those that still apply.
-func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
-	view, err := c.readStateForRequest()
-	if err != nil {
-		return api.Lifted{}, err
-	}
-	names := []string{nameList}
-	if !isPause {
-		if names, err = parseMaintenanceNames(view, scope, nameList); err != nil {
-			return api.Lifted{}, err
-		}
-	}
-
-	result := api.Lifted{Active: []api.Window{}}
-	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
-		endedCount, err := c.node.LiftWindow(c.ctx(), c.actor, scope, name, isPause)
-		if err != nil {
-			return result, err
-		}
-		result.Lifted += endedCount
-	}
-
-	// Report the windows that still apply, such as those from the configuration files or with a broader pattern.
-	if view, err = c.readStateAfterWrite(); err != nil {
-		return api.Lifted{}, err
-	}
-	for _, w := range view.Windows() {
-		apiWindow := summary.WindowOf(&w, c.now())
-		if w.Scope != scope || w.Pause != isPause || !apiWindow.Active {
-			continue
-		}
-		if slices.ContainsFunc(names, func(name string) bool { return maintenanceAppliesToName(&w, name) }) {
-			result.Active = append(result.Active, apiWindow)
-		}
-	}
-	return result, nil
-}
-
-// expandMaintenancePatterns expands wildcard patterns such as "db-*" to the names of existing maintenance windows. It
-// returns a copy of the given list with the matching names appended. If isPause is true, it searches pauses instead of
-// maintenance windows.
-func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, isPause bool) []string {
-	all := slices.Clone(names)
-	for _, w := range view.Windows() {
-		sameKind := w.Scope == scope && w.Pause == isPause
-		canBeEnded := !w.File && w.OffMillis == 0 // not from the configuration files, and not canceled yet
-		if !sameKind || !canBeEnded || slices.Contains(all, w.Name) {
-			continue
-		}
-		matchesWindow := func(name string) bool {
-			return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
-		}
-		if slices.ContainsFunc(names, matchesWindow) {
-			all = append(all, w.Name)
-		}
-	}
-	return all
+	_, actor.Name, _ = strings.Cut(actor.Owner(), " ")
+	return actor
 }
 
 // maintenanceAppliesToName reports whether w.Name matches name. Either one may be a wildcard pattern.

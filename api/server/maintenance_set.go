@@ -47,21 +47,21 @@ func (c *apiCall) putMaintenanceWindow() error {
 	return c.respond(http.StatusOK, out)
 }
 
-// findShortenedWindows returns the maintenance windows in viewBefore that one of the stored windows has replaced with
-// an earlier end. The stored windows must all have the same scope.
-func findShortenedWindows(viewBefore summary.View, stored []saltpeter.Window, now time.Time) (shortened []api.Window) {
-	storedByName := make(map[string]*saltpeter.Window, len(stored))
-	for i := range stored {
-		storedByName[stored[i].Name] = &stored[i]
+// findShortenedWindows returns the windows in viewBefore that one of the new windows replaces with an earlier end. The
+// new windows must all have the same scope. If they have no owner, they replace everybody's.
+func findShortenedWindows(viewBefore summary.View, added []saltpeter.Window, now time.Time) (shortened []api.Window) {
+	addedByName := make(map[string]*saltpeter.Window, len(added))
+	for i := range added {
+		addedByName[added[i].Name] = &added[i]
 	}
 	for _, old := range viewBefore.Windows() {
-		w := storedByName[old.Name]
-		if w == nil || w.Scope != old.Scope || old.File || old.Pause || old.OffMillis != 0 {
+		w := addedByName[old.Name]
+		if w == nil || w.Scope != old.Scope || w.Pause != old.Pause || old.File || !old.IsOpen(now.UnixMilli()) {
 			continue
 		}
-		isReplaced := w.FromMillis == old.FromMillis // a replacement keeps the start time
+		sameTime := w.FromMillis == old.FromMillis || (!w.Planned && old.ActiveAt(now.UnixMilli()))
 		endsSooner := w.UntilMillis != 0 && (old.UntilMillis == 0 || w.UntilMillis < old.UntilMillis)
-		if isReplaced && endsSooner {
+		if sameTime && endsSooner && (w.Owner == "" || old.IsOwnedBy(w.Owner)) {
 			shortened = append(shortened, summary.WindowOf(&old, now))
 		}
 	}
@@ -69,13 +69,19 @@ func findShortenedWindows(viewBefore summary.View, stored []saltpeter.Window, no
 }
 
 // startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.
-func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
+func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Pause, error) {
+	viewBefore, err := c.readStateForRequest()
+	if err != nil {
+		return api.Pause{}, err
+	}
 	windows, err := c.setMaintenanceWindows(w, req)
 	if err != nil {
-		return api.Window{}, err
+		return api.Pause{}, err
 	}
 	_, err = c.readStateAfterWrite() // called to update the response's X-Saltpeter-Index header
-	return summary.WindowOf(&windows[0], c.now()), err
+	return api.Pause{
+		Window: summary.WindowOf(&windows[0], c.now()), Shortened: findShortenedWindows(viewBefore, windows, c.now()),
+	}, err
 }
 
 // setMaintenanceWindows atomically sets one or more maintenance windows, one for each name listed in template.Name.
@@ -87,7 +93,8 @@ func (c *apiCall) setMaintenanceWindows(
 	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
-	template.Actor = c.actor.Name
+	actor := c.windowActor()
+	template.Actor = actor.Name
 	template.Reason = req.Reason
 	if err := setMaintenancePeriod(&req, &template, c.now()); err != nil {
 		return nil, err
@@ -107,10 +114,10 @@ func (c *apiCall) setMaintenanceWindows(
 
 	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
 	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
-		w, err := c.node.SetWindow(c.ctx(), c.actor, windows[0])
+		w, err := c.node.SetWindow(c.ctx(), actor, windows[0])
 		return []saltpeter.Window{w}, err
 	}
-	return c.node.SetWindows(c.ctx(), c.actor, windows)
+	return c.node.SetWindows(c.ctx(), actor, windows)
 }
 
 // setMaintenancePeriod validates the times in req and sets the start and end of w.

@@ -26,17 +26,17 @@ type Node interface {
 	// Kill requests that a run be killed on the named machines, or on all of its machines if the list is empty. It
 	// returns the number of machines affected.
 	Kill(ctx context.Context, by saltpeter.Actor, run uint64, machines []string) (killed int, err error)
-	// SetWindow starts a maintenance window, or pauses a job. It replaces an existing window with the same scope and
+	// SetWindow starts a maintenance window, or pauses a job. It replaces the caller's window with the same scope and
 	// name.
 	SetWindow(ctx context.Context, by saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error)
 	// SetWindows starts or schedules maintenance windows atomically. Unlike SetWindow, it supports name patterns,
 	// future windows and several windows at once, but it doesn't work with older nodes.
 	SetWindows(ctx context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error)
-	// LiftWindow ends the maintenance windows with the given scope and name, and returns how many it ended. If pause is
-	// true, it ends a job's pause instead. Windows from the configuration files are not affected.
+	// LiftWindow ends the windows that the filter selects, and counts them. It also returns them, unless the cluster
+	// has an older member.
 	LiftWindow(
-		ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
-	) (lifted int, err error)
+		ctx context.Context, by saltpeter.Actor, filter saltpeter.WindowFilter,
+	) (count int, ended []saltpeter.Window, err error)
 	// MarkKnown records that a user knows about a job's open problems. The mark covers each until it ends. If unmark
 	// is true, MarkKnown removes the mark instead.
 	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, unmark bool) error

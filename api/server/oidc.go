@@ -42,8 +42,6 @@ const (
 	sessionLifetime = 12 * time.Hour
 	// signOnTimeout is how long a user may take to sign in at the OpenID provider.
 	signOnTimeout = 10 * time.Minute
-	// signOnOrigin is the first word in the Origin field of every token that single sign-on creates.
-	signOnOrigin = "sign-on"
 	// maxShownText limits how many bytes of text from the OpenID provider an error message quotes.
 	maxShownText = 300
 )
@@ -258,7 +256,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	secret := api.NewSecret()
 	now := c.now()
 	c.actor.Name = name
-	c.actor.Origin = signOnOrigin + " " + c.r.RemoteAddr
+	c.actor.Origin = saltpeter.SignOnOrigin + " " + c.r.RemoteAddr
 	if err := c.evictTokens(name); err != nil { // makes room by revoking old tokens
 		return err
 	}

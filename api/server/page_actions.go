@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -106,7 +108,8 @@ func (p *PageRequest) setMaintenanceOrPause(
 		return api.Window{}, err
 	}
 	body.Forever = body.Until == 0
-	return p.withContext(ctx).startMaintenanceOrPause(w, body)
+	started, err := p.withContext(ctx).startMaintenanceOrPause(w, body)
+	return started.Window, err
 }
 
 // SplitWindowNames returns the names and patterns in the list that a user entered for a maintenance window. It returns
@@ -123,13 +126,16 @@ func SplitWindowNames(view summary.View, scope, list string) []string {
 	return names
 }
 
-// EndWindow ends a maintenance window, or a job's pause if isPause is true.
-func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, isPause bool) (api.Lifted, error) {
-	parsedScope, err := parseMaintenanceScope(scope)
+// EndWindow ends the maintenance window or pause with the scope, name, kind, owner and start of w, whoever the caller
+// is. If w has no start, it ends the caller's own.
+func (p *PageRequest) EndWindow(ctx context.Context, w api.Window) (api.Lifted, error) {
+	scope, err := parseMaintenanceScope(w.Scope)
 	if err != nil {
 		return api.Lifted{}, err
 	}
-	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, isPause)
+	return p.withContext(ctx).endWindows(saltpeter.WindowFilter{
+		Scope: scope, Name: w.Name, Pause: w.Pause, FromMillis: int64(w.From), Owner: w.Owner,
+	})
 }
 
 // MaintenanceImpact returns the runs that would be blocked if a maintenance window began now. The window lasts until
@@ -152,7 +158,10 @@ func (p *PageRequest) MaintenanceImpactBetween(
 	if err != nil {
 		return api.Impact{}, err
 	}
-	template := saltpeter.Window{Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime)}
+	template := saltpeter.Window{
+		Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime), Planned: startTime != 0,
+		Owner: p.c.windowActor().Owner(),
+	}
 	windows, err := maintenanceWindowPerName(summarizer.View, template, name)
 	if err != nil {
 		return api.Impact{}, err
@@ -160,7 +169,12 @@ func (p *PageRequest) MaintenanceImpactBetween(
 	if err := checkMaintenanceNamesExist(summarizer.View, windows); err != nil {
 		return api.Impact{}, err
 	}
-	return summarizer.MaintenanceImpact(ctx, windows), nil
+	impact := summarizer.MaintenanceImpact(ctx, windows)
+	for _, old := range findShortenedWindows(summarizer.View, windows, summarizer.Now) {
+		impact.Warnings = append(impact.Warnings,
+			fmt.Sprintf("this shortens the maintenance of %s that %s has set", cmp.Or(old.Name, "everything"), old.Actor))
+	}
+	return impact, nil
 }
 
 // Cluster returns the status of every member.

@@ -76,8 +76,8 @@ func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, e
 }
 
 // bodylessWriteRoute returns a route for a write that takes no request body.
-func bodylessWriteRoute(need Need, h routeFunc) route {
-	return route{need: need, handle: func(c *apiCall) error {
+func bodylessWriteRoute(need Need, h routeFunc, params ...string) route {
+	return route{need: need, params: params, handle: func(c *apiCall) error {
 		if err := c.decodeBody(nil); err != nil {
 			return err
 		}

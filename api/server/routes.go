@@ -37,9 +37,9 @@ func (s *Server) routes() map[string]route {
 			return sum.PlannedStart(c.r.PathValue("id"))
 		}).withDoc("Show a planned start, and what has become of it", api.PlannedManualStart{}),
 		"POST jobs/{job}/pause": jsonWriteRoute(NeedMaintenance, (*apiCall).pauseJob).
-			withDoc("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
-		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*apiCall).resumeJob).
-			withDoc("Resume a paused job", api.Lifted{}),
+			withDoc("Pause a job", api.Pause{}, `{"for": "2h", "reason": "why"}`),
+		"POST jobs/{job}/resume": bodylessWriteRoute(NeedMaintenance, (*apiCall).resumeJob, "force").
+			withDoc("End your pause of a job", api.Lifted{}),
 		"PUT jobs/{job}/known": jsonWriteRoute(NeedMaintenance, (*apiCall).markJobFailureAsKnown).
 			withDoc("Mark a job's open problems as known, each until it ends",
 				api.KnownJob{}, `{"remark": "disk is ordered", "for": "2h"}`),
@@ -211,15 +211,15 @@ func (s *Server) routes() map[string]route {
 // maintenanceRoutes returns the API routes for maintenance windows.
 func maintenanceRoutes() map[string]route {
 	byMethod := map[string]route{
-		"GET": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).
+		"GET": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all", "pauses")...).
 			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
 		"PUT": route{
 			handle:      (*apiCall).putMaintenanceWindow,
 			requestType: api.MaintenanceBody{},
 			need:        NeedMaintenance,
 		}.withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
-		"DELETE": route{handle: (*apiCall).deleteMaintenanceWindow, need: NeedMaintenance}.
-			withDoc("End a maintenance", api.Lifted{}),
+		"DELETE": route{handle: (*apiCall).deleteMaintenanceWindow, params: []string{"force"}, need: NeedMaintenance}.
+			withDoc("End your maintenance", api.Lifted{}),
 	}
 	all := map[string]route{}
 	for method, rt := range byMethod {
@@ -336,7 +336,8 @@ var paramDocs = map[string]struct {
 	"offset":        {0, "in bytes"},
 	"tail":          {0, "only this many lines from the end"},
 	"follow":        {false, "keep streaming as new data arrives"},
-	"force":         {false, "proceed even if the cluster can't lose another node afterwards"},
+	"force":         {false, "also end what others began, or proceed even if the cluster then can't lose a node"},
+	"pauses":        {false, "include the pauses of jobs"},
 	"output":        {false, "include the output of runs"},
 	"dry_run":       {false, "change nothing"},
 	"foreign":       {false, "accept a backup from another cluster"},

@@ -181,8 +181,8 @@ func (c *apiCall) idempotencyKeyPrefix(view summary.View) string {
 	switch {
 	case !ok:
 		return "login " + c.caller.name + " "
-	case isSignOnSession(&token):
-		return "person " + sessionUser(&token) + " "
+	case token.IsSession():
+		return "person " + saltpeter.SessionUser(token.Name) + " "
 	default:
 		return "token " + token.Name + " "
 	}

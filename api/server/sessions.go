@@ -31,24 +31,10 @@ const (
 	signOutTimeout = 5 * time.Second
 )
 
-// isSignOnSession reports whether single sign-on created the token. Released records mark that only in Origin.
-func isSignOnSession(token *saltpeter.Token) bool {
-	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
-}
-
 // sessionTokenName returns the token name for a new single sign-on session, such as "alice-k3xq7a". The random argument
 // supplies the suffix, and must have at least six characters.
 func sessionTokenName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
-}
-
-// sessionUser extracts the user's name from the name of a session token. It is the inverse of sessionTokenName.
-func sessionUser(session *saltpeter.Token) string {
-	hyphen := strings.LastIndexByte(session.Name, '-')
-	if hyphen < 0 {
-		return ""
-	}
-	return session.Name[:hyphen]
 }
 
 // evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. The user argument names the new
@@ -66,7 +52,7 @@ func (c *apiCall) evictTokens(user string) error {
 	userSessions := 1 // the new one
 	for i := range tokens {
 		token := &tokens[i]
-		if user != "" && isSignOnSession(token) && token.ValidAt(now) && sessionUser(token) == user {
+		if user != "" && token.IsSession() && token.ValidAt(now) && saltpeter.SessionUser(token.Name) == user {
 			userSessions++
 		}
 	}
@@ -76,12 +62,12 @@ func (c *apiCall) evictTokens(user string) error {
 	revoked := 0
 	for i := range tokens {
 		token := &tokens[i]
-		isSession := isSignOnSession(token)
+		isSession := token.IsSession()
 		expired := !token.ValidAt(now)
 
 		// There are three reasons to revoke a token. None of them applies to a valid token that an admin created.
 		expiredSession := isSession && expired
-		overUserLimit := userExcess > 0 && isSession && !expired && sessionUser(token) == user
+		overUserLimit := userExcess > 0 && isSession && !expired && saltpeter.SessionUser(token.Name) == user
 		overTotalLimit := totalExcess > 0 && (isSession || expired)
 		if !expiredSession && !overUserLimit && !overTotalLimit {
 			continue
@@ -153,7 +139,7 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	if !ok {
 		return leaderErr // nil if the view is up to date, because the token then doesn't exist
 	}
-	if !isSignOnSession(&token) || !token.ValidAt(c.now().UnixMilli()) {
+	if !token.IsSession() || !token.ValidAt(c.now().UnixMilli()) {
 		return nil
 	}
 	if leaderErr != nil {

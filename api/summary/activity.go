@@ -228,6 +228,14 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 		setMillis int64
 	}
 
+	// The state has only the latest version of a window, so an event that holds the first one is better.
+	inEvent := map[windowKey]bool{}
+	for i := range events {
+		if w := events[i].Window; w != nil && events[i].Type == saltpeter.EventWindowSet {
+			inEvent[windowKey{w.Scope, w.Name, w.Pause, events[i].Millis}] = true
+		}
+	}
+
 	// Begin with the windows in the replicated state, whose events may be too old to be in the list.
 	addedFromState := map[windowKey]bool{}
 	for _, w := range c.view.Windows() {
@@ -235,14 +243,14 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 			continue // defined in a configuration file, not set by a user
 		}
 		// A planned window begins later than it was set, so only its event has the time of the action.
-		if !w.Planned {
-			addedFromState[windowKey{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
+		if key := (windowKey{w.Scope, w.Name, w.Pause, w.FromMillis}); !w.Planned && !inEvent[key] {
+			addedFromState[key] = true
 			c.addWindowSet(&w, w.FromMillis)
 		}
 		// Only the event says who ended a window. If that event may be missing, report the end without a name.
 		endedMillis := w.OffMillis // 0 if no user ended the window, in which case no action is added
 		if endedMillis < eventsFrom {
-			w.Actor = ""
+			w.Actor, w.Owner = "", ""
 			c.addWindowEnded(&w, endedMillis)
 		}
 	}
@@ -280,6 +288,9 @@ func (c *userActionCollector) addWindowEnded(w *saltpeter.Window, millis int64) 
 	action := api.Action{Time: api.Time(millis), Verb: "ended maintenance of"}
 	if w.Pause {
 		action.Verb = "resumed"
+	}
+	if w.Owner != "" { // an event names the owner only if that is somebody else
+		action.Note = "owner: " + w.Owner
 	}
 	c.addWindowAction(action, w)
 }

@@ -86,6 +86,7 @@ func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 		Until:   api.Time(w.UntilMillis),
 		Lifted:  api.Time(w.OffMillis),
 		Actor:   w.Actor,
+		Owner:   w.Owner,
 		Reason:  w.Reason,
 		Planned: isUpcoming,
 	}

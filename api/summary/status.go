@@ -61,6 +61,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 	}
 
 	// List the active maintenance windows, and count the paused jobs.
+	isPaused := map[string]bool{}
 	for _, w := range v.Windows() {
 		window := WindowOf(&w, now)
 		if !window.Active {
@@ -70,11 +71,11 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 			status.Maintenance = append(status.Maintenance, window)
 			continue
 		}
-		pausedJob := w.Name
-		if _, ok := v.Job(pausedJob); ok { // a pause remains after its job is removed
-			status.Jobs.Paused++
+		if _, ok := v.Job(w.Name); ok { // a pause remains after its job is removed
+			isPaused[w.Name] = true
 		}
 	}
+	status.Jobs.Paused = len(isPaused)
 
 	for range v.Unfinished {
 		status.Runs.Unfinished++

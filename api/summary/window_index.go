@@ -81,16 +81,16 @@ func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Win
 	return x.forMachineAt(machine, x.nowMillis)
 }
 
-// forMachineAt returns a maintenance window that will cover the given machine at a future time, or nil if there is
-// none. The time is in Unix milliseconds.
-func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
+// forMachineAt returns the maintenance window that will cover the given machine at a future time, or nil if there is
+// none. Of several, it returns the one that ends last. The time is in Unix milliseconds.
+func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) (found *saltpeter.Window) {
 	key := maintenanceWindowKey{saltpeter.ScopeMachine, machine}
 	for _, w := range slices.Concat(x.exact[key], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(millis) {
-			return w
+			found = laterEnding(found, w)
 		}
 	}
-	return nil
+	return found
 }
 
 // farFuture is a timestamp that is later than any real one, whether it is read as seconds or as milliseconds.

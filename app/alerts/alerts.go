@@ -10,7 +10,6 @@ package alerts
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -30,10 +29,6 @@ const (
 	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
 	// alert is cleared. That way, restarting a node or Salt master causes no notification.
 	debounceDelay = time.Minute
-	// forgottenWindowAge is the age at which a maintenance window without an end time is reported as forgotten.
-	forgottenWindowAge = 24 * time.Hour
-	// maxWindowAlerts limits the number of alerts about forgotten maintenance windows.
-	maxWindowAlerts = 20
 )
 
 // Watcher periodically checks for conditions that users must be notified of. The fields after Wall may be nil.
@@ -254,39 +249,4 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []saltpe
 		}
 	})
 	return alerts, expected
-}
-
-// forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end
-// time.
-func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
-	for _, window := range view.Windows() {
-		fromConfigFile := window.File
-		// A job's pause is meant to last. So is the maintenance of a machine that the configuration files list.
-		isMeantToLast := window.Pause || (fromConfigFile && window.Scope == saltpeter.ScopeMachine)
-		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
-		hasEnd := window.End() != 0
-		if isMeantToLast || hasEnd || isRecent {
-			continue
-		}
-		if len(alerts) == maxWindowAlerts {
-			break
-		}
-
-		name := window.Scope.String()
-		if window.Name != "" {
-			name += " " + window.Name
-		}
-		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s",
-			name, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
-		if fromConfigFile {
-			text += " in the configuration files"
-		} else if window.Actor != "" {
-			text += ", by " + window.Actor
-		}
-		if window.Reason != "" {
-			text += fmt.Sprintf(" (%s)", window.Reason)
-		}
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: name, Text: text})
-	}
-	return alerts
 }

@@ -249,6 +249,7 @@ func (c *cli) apiClient() (*client.Client, error) {
 		CAs:          cas,
 		UserAgent:    "spctl/" + version(),
 		Token:        secret,
+		SudoUser:     c.getenv("SUDO_USER"),
 		TrustNetwork: trustsNetwork,
 		Dial:         c.dial,
 		Stale:        true, // accept a node's local state while the cluster has no leader

@@ -145,50 +145,61 @@ func describeScope(scope, name string) string {
 
 func (c *cli) maintenanceOffCommand() *cobra.Command {
 	scopes := maintenanceScopeFlags{defaultAll: true}
+	var force bool
 	cmd := &cobra.Command{
 		Use:   "off [--all|--group G|--job J|-m MACHINE]",
-		Short: "End a maintenance, also a planned one; without flags, the one for all jobs",
+		Short: "End your maintenance, also a planned one; without flags, the one for all jobs",
 		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			scopeKind, name, err := scopes.parse(cmd)
+			scope, name, err := scopes.parse(cmd)
 			if err != nil {
 				return err
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-				resp, err := cl.MaintenanceOff(ctx, scopeKind, name)
-				return printResponse(c, resp, err, func(ended *api.Lifted) {
-					c.showMaintenanceEnded(scopeKind, name, ended)
-					c.printRemainingMaintenance(ctx, cl, scopeKind, ended.Active)
+				resp, err := cl.MaintenanceOff(ctx, scope, name, force)
+				return printResponse(c, resp, err, func(result *api.Lifted) {
+					c.showMaintenanceEnded(scope, name, result)
+					c.showEndedWindows(result, force)
+					// A user who ends the maintenance for all jobs expects everything to run, so list every window.
+					if scope == "all" {
+						if all, err := cl.Maintenance(ctx); err == nil { // the window has ended in any case
+							result.Active = all.Items
+						}
+					}
+					c.warnAboutRemainingWindows(result)
 				})
 			})
 		},
 	}
 	scopes.register(c, cmd)
+	cmd.Flags().BoolVar(&force, "force", false, "also end the maintenance that others began")
 	return cmd
 }
 
-func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
-	// Lifted is the number of windows that were ended, and Active lists those that still apply.
+func (c *cli) showMaintenanceEnded(scope, name string, result *api.Lifted) {
 	text := "Maintenance OFF for %s\n"
 	switch {
-	case ended.Lifted == 0 && len(ended.Active) > 0:
+	case result.Lifted == 0 && len(result.Active) > 0:
 		text = "Maintenance stays ON for %s\n"
-	case ended.Lifted == 0:
+	case result.Lifted == 0:
 		text = "no maintenance was on for %s\n"
+	case len(result.Active) > 0:
+		text = "Not all maintenance has ended for %s\n"
 	}
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingMaintenance warns about the maintenance windows that still apply after "spctl maintenance off". The
-// caller passes the scope of that command, such as "all", and the windows that the node listed in its response.
-func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
-	// A user who ends the maintenance for all jobs expects everything to run, so list every window in the cluster.
-	if scope == "all" {
-		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended
-			remaining = all.Items
+// showEndedWindows names the windows that have ended, unless that is just the one that the user meant.
+func (c *cli) showEndedWindows(result *api.Lifted, force bool) {
+	if force || len(result.Ended) > 1 || len(result.Active) > 0 {
+		for i := range result.Ended {
+			c.stdoutUnlessQuiet("ended: %s\n", printable(c.maintenanceLine(&result.Ended[i])))
 		}
 	}
-	for _, line := range c.maintenanceLines(remaining) {
+}
+
+func (c *cli) warnAboutRemainingWindows(result *api.Lifted) {
+	for _, line := range c.maintenanceLines(slices.Concat(result.Active, result.Related)) {
 		c.printNotices("still applies: " + line)
 	}
 }

@@ -30,7 +30,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			"A run with reboot stops before its next batch or reboot, unless only machines are covered.\n\n" +
 			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
 			"A pattern also covers names that appear later. " +
-			"A maintenance that starts now replaces an active one of the same name.\n" +
+			"A maintenance that starts now replaces your own active one of the same name, and nobody else's.\n" +
 			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
 			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -139,12 +139,17 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	}
 	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
 		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
-	for i := range m.Shortened {
-		old := &m.Shortened[i]
-		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
-		c.printNotices("this shortens the maintenance for " + describeScope(old.Scope, old.Name) + ", which " + origin)
-	}
+	c.warnAboutShortened("maintenance", m.Shortened)
 	c.printMaintenanceImpact(scope, m)
+}
+
+// warnAboutShortened names the windows that now end sooner. Several people can be one owner, for example as root.
+func (c *cli) warnAboutShortened(kind string, shortened []api.Window) {
+	for i := range shortened {
+		old := &shortened[i]
+		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
+		c.printNotices("this shortens the " + kind + " for " + describeScope(old.Scope, old.Name) + ", which " + origin)
+	}
 }
 
 // printMaintenanceImpact tells the user what a new maintenance window does: which scheduled starts it skips, and which

@@ -24,9 +24,10 @@ func (c *cli) pauseCommand() *cobra.Command {
 				return err
 			}
 			resp, err := cl.Pause(ctx, job, client.Span{For: duration, Reason: reason})
-			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(w *api.Window) {
+			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(p *api.Pause) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: %s\n",
-					printable(job), c.maintenancePeriodText(w), commandHint("jobs resume", job))
+					printable(job), c.maintenancePeriodText(&p.Window), commandHint("jobs resume", job))
+				c.warnAboutShortened("pause", p.Shortened)
 				c.warnAboutPlannedStarts(ctx, cl, job)
 			})
 		}),
@@ -37,22 +38,30 @@ func (c *cli) pauseCommand() *cobra.Command {
 }
 
 func (c *cli) resumeCommand() *cobra.Command {
-	return c.completeFirstArg(&cobra.Command{
+	var force bool
+	cmd := &cobra.Command{
 		Use:   "resume JOB",
-		Short: "Resume a paused job",
+		Short: "End your pause of a job",
 		Args:  exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := args[0]
-			resp, err := cl.Resume(ctx, job)
-			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(ended *api.Lifted) {
-				if ended.Lifted == 0 { // the request ended no pause
+			resp, err := cl.Resume(ctx, job, force)
+			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(result *api.Lifted) {
+				switch {
+				case len(result.Active) > 0:
+					c.stdoutUnlessQuiet("%s stays paused\n", printable(job))
+				case result.Lifted == 0:
 					c.stdoutUnlessQuiet("%s was not paused\n", printable(job))
-				} else {
+				default:
 					c.stdoutUnlessQuiet("%s is resumed\n", printable(job))
 				}
+				c.showEndedWindows(result, force)
+				c.warnAboutRemainingWindows(result)
 			})
 		}),
-	}, allJobNames)
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "also end the pauses that others began")
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 // maintenancePeriodText says when a maintenance window or pause ends. If it has not begun yet, the text also says when

@@ -22,7 +22,8 @@ func (c *cli) reportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report [--since 18:00] [--until 06:00]",
 		Short: "Summarize last night: what failed, was skipped or still runs",
-		Long: "Summarize last night: what failed, what did not run, what is still running.\n\n" +
+		Long: "Summarize last night: what failed, what did not run, what is still running. " +
+			"The report ends with the current pauses, maintenance and planned starts.\n\n" +
 			"The report covers every run that was in progress during the period, even if it began earlier. Failed " +
 			"runs are grouped by job and message, and NOW shows whether the job is still failing. A start counts " +
 			"once, with its last attempt. Long sections are shortened; -o wide shows everything, and " +
@@ -64,6 +65,10 @@ type periodReport struct {
 	Problems map[string][]api.JobProblem `json:"problems,omitempty"`
 	// Left maps each machine that has left jobs during the period to those jobs.
 	Left map[string][]string `json:"left,omitempty"`
+	// Maintenance lists the maintenance and pauses that are active or planned now.
+	Maintenance []api.Window `json:"maintenance,omitempty"`
+	// PlannedStarts lists the planned starts that are still to come.
+	PlannedStarts []api.PlannedManualStart `json:"planned_starts,omitempty"`
 	// HistoryFrom is when the stored history begins. It is set only if that is later than the start of the period.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
 	// NothingDeleted is true if nothing is missing before that time, because the cluster is new.
@@ -142,6 +147,9 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 		c.warn("can't list the machines that left jobs: " + err.Error())
 	}
 	report.Left = departures.Value.Jobs
+	if err := report.fetchHandover(ctx, cl, group); err != nil {
+		c.warn("can't list the pauses, maintenance and planned starts: " + err.Error())
+	}
 
 	if c.wantsJSONOrYAML() {
 		return c.printValue(report)
@@ -259,6 +267,7 @@ func (c *cli) showReport(report *periodReport) error {
 		c.stdoutUnlessQuiet("TIMES includes starts outside the period; see FIRST and LAST\n")
 	}
 	c.showDepartures(report.Left)
+	c.showHandover(report)
 	if job := firstFailedOrSkippedJob(report); job != "" {
 		c.stderrUnlessQuiet("\nwhy, and what to do: %s\n", commandHint("why", job))
 	}

@@ -139,7 +139,8 @@ func TestScreens(t *testing.T) {
 		{"jobs-pause-json", []string{"jobs", "pause", "backup_databases", "-o", "json"}},
 		{"jobs-pause-typo", []string{"jobs", "pause", "rotate_cert"}},
 		{"jobs-pause-duration", []string{"jobs", "pause", "backup_databases", "--for", "soon"}},
-		{"jobs-resume", []string{"jobs", "resume", "rotate_certs"}},
+		{"jobs-resume", []string{"jobs", "resume", "rotate_certs", "--force"}},
+		{"jobs-resume-not-owner", []string{"jobs", "resume", "rotate_certs"}},
 		{"jobs-resume-not-paused", []string{"jobs", "resume", "backup_databases"}},
 		{"explain", []string{
 			"jobs", "explain", "--expr", "30 2 * * mon", "--timezone", "Europe/Bucharest", "--after",

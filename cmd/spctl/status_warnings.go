@@ -193,11 +193,14 @@ func (c *cli) maintenanceLines(windows []api.Window) []string {
 	return lines
 }
 
-// maintenanceLine describes a maintenance window in one line.
+// maintenanceLine describes a maintenance window or pause in one line.
 func (c *cli) maintenanceLine(w *api.Window) string {
 	scope := "everything"
 	if w.Scope != "all" {
 		scope = w.Scope + " " + w.Name
+	}
+	if w.Pause {
+		return "pause of " + scope + " " + c.maintenanceDetails(w)
 	}
 	return "maintenance of " + scope + " " + c.maintenanceDetails(w)
 }
@@ -208,6 +211,8 @@ func (c *cli) maintenanceDetails(w *api.Window) string {
 	switch {
 	case w.File:
 		line = "from the configuration files"
+	case w.From.Time().After(c.now()):
+		line = c.maintenancePeriodText(w) + " by " + w.Actor
 	case w.Until != 0:
 		line = fmt.Sprintf("until %s (%s) by %s", c.formatTime(w.Until), c.relativeTime(w.Until), w.Actor)
 	default:

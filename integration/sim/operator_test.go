@@ -17,7 +17,8 @@ const operatorHost = "op"
 
 // operator simulates users who call the API of any node.
 type operator struct {
-	w *world
+	w     *world
+	token string // names the operator; may be empty
 
 	mu         sync.Mutex // guards the fields below
 	lastID     int
@@ -42,7 +43,8 @@ func (o *operator) withClient(
 	host := o.w.net.Host(operatorHost)
 	c, err := client.New(client.Config{
 		Addrs: []client.Addr{{URL: "http://" + n.addr("8888")}},
-		Dial:  func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) },
+		Token: o.token, TrustNetwork: true,
+		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) },
 	})
 	if err != nil {
 		return err
@@ -227,7 +229,7 @@ func (o *operator) startMaintenance(scope, name string, span client.Span) bool {
 func (o *operator) endMaintenance(scope, name string) bool {
 	n := o.randomNode()
 	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
-		_, err := c.MaintenanceOff(ctx, scope, name)
+		_, err := c.MaintenanceOff(ctx, scope, name, false)
 		return err
 	})
 	o.w.history.logf("maintenance off %s %s on %s: %v", scope, name, n.name, err)
@@ -249,7 +251,7 @@ func (o *operator) pauseAndResumeJob(ev event) {
 	o.recordAckedWrite(reason, matchWindow(reason))
 	o.w.sleepUnlessFaultsStop(ev.duration)
 	err = o.withClient(o.randomNode(), requestTimeout, func(ctx context.Context, c *client.Client) error {
-		_, err := c.Resume(ctx, name)
+		_, err := c.Resume(ctx, name, false)
 		return err
 	})
 	o.w.history.logf("resume %s: %v", name, err)

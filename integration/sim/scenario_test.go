@@ -471,7 +471,7 @@ func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
 				if enable {
 					_, err = c.MaintenanceOn(ctx, "machine", "m2", client.Span{Reason: fmt.Sprintf("window-%d", i)})
 				} else {
-					_, err = c.MaintenanceOff(ctx, "machine", "m2")
+					_, err = c.MaintenanceOff(ctx, "machine", "m2", false)
 				}
 				return err
 			})

@@ -108,7 +108,8 @@ func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 	}
 
 	endMaintenance := func() error {
-		_, err := setup.MaintenanceOff(ctx, clusterWindowScope, clusterWindowName)
+		const force = true // ends both the restore's maintenance and the one from before
+		_, err := setup.MaintenanceOff(ctx, clusterWindowScope, clusterWindowName, force)
 		return err
 	}
 	if err := d.retry(ctx, "end the maintenance after the restore", endMaintenance); err != nil {
