@@ -140,10 +140,18 @@ func (c *Restore) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
 	}
 	allowOtherCluster := c.Foreign
-	if restored.ClusterID != s.ClusterID && !allowOtherCluster {
+	isForeign := restored.ClusterID != s.ClusterID
+	if isForeign && !allowOtherCluster {
 		a.discardPartialRestore()
 		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
 			restored.ClusterID, s.ClusterID)
+	}
+
+	holdsBackProblems := isForeign && s.holdsBackForeignProblems()
+	if holdsBackProblems {
+		for _, j := range slices.All(restored.jobs.Values()) {
+			j.Alert = nil // the other cluster may still be reporting it
+		}
 	}
 
 	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
@@ -156,6 +164,9 @@ func (c *Restore) apply(a *applier) any {
 		s.RestoredRevision = s.revision.Number
 	}
 	result.Ended = a.resetAfterRestoreOrRecovery("restored from a backup")
+	if holdsBackProblems {
+		a.holdBackUnreportedProblems()
+	}
 	s.lastRestore = lastRestoreResult{ID: c.ID, Restored: result}
 	return result
 }

@@ -231,6 +231,42 @@ func TestCommandThatRunsDuringRestoreIsReportedAsLost(t *testing.T) {
 	h.assertReports("over")
 }
 
+func TestForeignRestoreReportsNothingDuringItsMaintenance(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		prepare func(old *harness)
+		want    []string
+	}{
+		{"running command", func(old *harness) {
+			old.startAll(old.launchManually("j", nil, "m1"))
+		}, []string{"failed m1"}},
+		{"open failure", func(old *harness) { old.runEverywhere(1) }, []string{"failed m1"}},
+		{"ended failure", func(old *harness) {
+			old.runEverywhere(1)
+			old.delaysReports = true
+			old.runEverywhere(0)
+		}, nil},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			old, drill := newReportingHarness(t, nil), newHarness(t)
+			drill.store.state.ClusterID = "drill"
+			test.prepare(old)
+			parts := old.takeBackup(false)
+			drill.now = old.now + 1000
+
+			for _, part := range parts {
+				part.ID = "r"
+				mustAccept(t, drill.apply(&part))
+			}
+			mustAccept(t, drill.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
+			drill.assertReports()
+
+			mustAccept(t, drill.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+			drill.assertReports(test.want...)
+		})
+	}
+}
+
 func TestRetryOfFailedLaunchLeavesOutCoveredMachines(t *testing.T) {
 	for name, named := range map[string][]string{"named machines": {"m1", "m2"}, "all machines": nil} {
 		t.Run(name, func(t *testing.T) {

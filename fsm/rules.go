@@ -264,6 +264,10 @@ func (s *state) recordsSkipsOfRecovery() bool { return s.rulesActive(CodeRules8)
 // distinguishesHistories reports whether a restore or recovery records where its history began, and gets an ID.
 func (s *state) distinguishesHistories() bool { return s.rulesActive(CodeRules9) }
 
+// holdsBackForeignProblems reports whether the problems in another cluster's backup are reported only after the
+// restore's maintenance.
+func (s *state) holdsBackForeignProblems() bool { return s.rulesActive(CodeRules10) }
+
 // keepsOrderOfBatches reports whether a run with batches waits for a named machine that lacks a resource slot.
 func (s *state) keepsOrderOfBatches() bool { return s.rulesActive(CodeRules10) }
 

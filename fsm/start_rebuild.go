@@ -301,6 +301,20 @@ func (s *state) carryOverProblems(old *state) {
 	}
 }
 
+// holdBackUnreportedProblems lets the maintenance that a restore has just begun cover all unreported problems. The
+// restore of another cluster's backup may be a drill, during which that cluster knows better and reports them itself.
+func (a *applier) holdBackUnreportedProblems() {
+	for _, name := range slices.All(a.s.jobs.Keys()) {
+		j := a.s.mutableJob(name)
+		for i := range j.mutableProblems() {
+			if p := &j.Problems[i]; !p.Reported {
+				p.Millis = a.env.Millis
+				p.Reportable = p.Reportable && p.isOpen()
+			}
+		}
+	}
+}
+
 // progressOf returns when the job's newest run was created, and how many machines have reported their result in it.
 func (s *state) progressOf(j *job) []int64 {
 	if len(j.Runs) == 0 {
