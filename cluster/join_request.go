@@ -203,17 +203,6 @@ func (n *Node) wasRecoveredWithout(req JoinRequest) bool {
 // sendJoinRequest fills in this node's details and sends req to the node at addr. If wantID is not empty, only the node
 // with that ID may respond.
 func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	conn, err := n.port.connect(ctx, connKindJoin, wantID, addr)
-	if err != nil {
-		return JoinResponse{}, err
-	}
-	defer conn.Close()
-	// If ctx ends, close the connection to interrupt the write or read below.
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	defer stop()
-
 	req.ID = n.cfg.ID
 	req.Name = n.cfg.Name
 	req.Addr = n.cfg.Advertise
@@ -222,6 +211,21 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	req.LastIndex = n.raft.LastIndex()
 	req.LastTerm = n.lastLogTerm()
 	req.Program = n.cfg.Program
+	return n.port.sendJoinRequest(ctx, wantID, addr, req)
+}
+
+func (p *peerPortMux) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	conn, err := p.connect(ctx, connKindJoin, wantID, addr)
+	if err != nil {
+		return JoinResponse{}, err
+	}
+	defer conn.Close()
+	// If ctx ends, close the connection to interrupt the write or read below.
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer stop()
+
 	payload, err := json.Marshal(req)
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("encode application: %w", err)

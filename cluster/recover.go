@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -57,6 +59,23 @@ func InspectDataDir(dir, id string) (Lost, error) {
 	}
 	info, _, err := stores.readMembersAndLogEnd(id)
 	return info, errors.Join(err, stores.close())
+}
+
+// FindMemberWithLeader asks the other members of a stopped node, and returns the answer of one that is in contact with
+// a leader. It uses only ID, ClusterID, Dial and TLS of cfg.
+func FindMemberWithLeader(ctx context.Context, cfg Config, members []Member) (resp JoinResponse, found bool) {
+	port := &peerPortMux{
+		selfID: cfg.ID, clusterID: cfg.ClusterID, dial: cfg.Dial, tls: cfg.TLS, timings: Timings{}.withDefaults(),
+		conns: map[*trackedConn]bool{},
+	}
+	// The log's end is given so that no member takes the sender for an outdated copy, or for a second cluster.
+	query := JoinRequest{ID: cfg.ID, Addr: cfg.ID, ClusterID: cfg.ClusterID, LastIndex: math.MaxUint64, Returns: true}
+	return firstSuccessfulResponse(ctx, members, func(ctx context.Context, m Member) (resp JoinResponse, ok bool) {
+		if m.ID != cfg.ID {
+			resp, _ = port.sendJoinRequest(ctx, anyNodeID, m.Addr, query) // a lost member doesn't answer
+		}
+		return resp, resp.Leader != ""
+	})
 }
 
 // Recover makes a stopped node the only member of its cluster. When the node starts, it commits all entries in its log.

@@ -1,11 +1,15 @@
 package member
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"net"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/keys"
 )
 
 // A cluster that has lost its majority for good can't elect a leader. To recover, a user stops one surviving node and
@@ -35,6 +39,29 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 		Pending: id.Recovered && !id.LeftBehind, LeftBehind: id.LeftBehind,
 	}
 	return preview, explainRecoveryError(n, err)
+}
+
+// FindMemberWithLeader returns the name of another member that says it has a leader, or "" if none does. An error
+// means that no member could be asked.
+func (r *RecoveryPreview) FindMemberWithLeader(ctx context.Context, n config.Node) (name string, err error) {
+	if r.Alone || len(r.Members) == 0 {
+		return "", nil
+	}
+	keyring, err := keys.Load(KeyPath(&n))
+	if err != nil {
+		return "", fmt.Errorf("read the cluster's key: %w", err)
+	}
+	cfg := cluster.Config{ID: r.NodeID, ClusterID: r.ClusterID}
+	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	if cfg.TLS, err = keyring.NodeTLS(r.NodeID); err != nil {
+		return "", err
+	}
+	if resp, found := cluster.FindMemberWithLeader(ctx, cfg, r.Members); found {
+		return resp.Name, nil
+	}
+	return "", nil
 }
 
 // Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good,

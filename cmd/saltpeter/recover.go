@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	iofs "io/fs"
 	"os"
@@ -83,6 +84,14 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 			return nil
 		}
 		return member.Recover(node) // its last step may have been interrupted
+	}
+
+	switch name, err := info.FindMemberWithLeader(context.Background(), node); {
+	case err != nil:
+		printStdout("The other nodes can't be asked whether they have a leader (see --key-file): %v\n", err)
+	case name != "":
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%s has a leader, so a recovery would make a second cluster",
+			name).WithHint("start or replace this node; to give up the running cluster instead, stop its nodes first")
 	}
 
 	printStdout("Cluster %s, according to node %s: %s, log up to index %d (term %d).\n",

@@ -1,13 +1,23 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestRecoverChangesNodeOnlyWhenConfirmed(t *testing.T) {
@@ -48,4 +58,90 @@ func TestRecoverChangesNodeOnlyWhenConfirmed(t *testing.T) {
 				tt.flags, code, after.Pending, err, tt.wantCode, tt.wantRecovered)
 		}
 	}
+}
+
+func TestRecoverRefusesWhileMemberHasLeader(t *testing.T) {
+	dir := t.TempDir()
+	files := map[string]string{
+		"node.json": `{"node_id": "c", "cluster_id": "x", "several": true}`, "node": "{}", "key": keys.Generate().Hex(),
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodes, stop := startThreeVoters(t, dir)
+	assertRecovers := func(want bool, wantCode int) {
+		t.Helper()
+		code := runRecover([]string{"-y", "--data-dir", dir, "--node-file", dir + "/node"})
+		after, err := member.InspectRecovery(config.Node{DataDir: dir})
+		if err != nil || code != wantCode || after.Alone != want {
+			t.Fatalf("exit %d, recovered = %v, %v, want %d and %v", code, after.Alone, err, wantCode, want)
+		}
+	}
+
+	stop["c"]()
+	await.True(t, "another leader", func() bool { return slices.Contains([]string{"a", "b"}, nodes["a"].LeaderID()) })
+	assertRecovers(false, exitFailed)
+
+	stop["a"]()
+	stop["b"]()
+	assertRecovers(true, 0)
+}
+
+// emptyFSM ignores all entries. The test ends before a snapshot is due.
+type emptyFSM struct{ raft.FSM }
+
+func (emptyFSM) Apply(*raft.Log) any { return []any{} }
+
+// startThreeVoters runs the nodes a, b and c, of which c uses the data directory dir.
+func startThreeVoters(t *testing.T, dir string) (nodes map[string]*cluster.Node, stop map[string]func()) {
+	keyring, err := keys.Load(dir + "/key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var peers []cluster.Peer
+	var listeners []net.Listener
+	for _, id := range []string{"a", "b", "c"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		listeners = append(listeners, listener)
+		peers = append(peers, cluster.Peer{ID: id, Addr: listener.Addr().String()})
+	}
+
+	stop = map[string]func(){}
+	nodes = map[string]*cluster.Node{}
+	for i, peer := range peers {
+		cfg := cluster.Config{
+			ID: peer.ID, ClusterID: "x", Dir: t.TempDir(), FSM: emptyFSM{}, Peers: peers, Listener: listeners[i],
+			Advertise: peer.Addr, Timings: cluster.Timings{Slow: 3},
+			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", addr)
+			},
+		}
+		if peer.ID == "c" {
+			cfg.Dir = dir + "/raft"
+		}
+		if cfg.TLS, err = keyring.NodeTLS(peer.ID); err != nil {
+			t.Fatal(err)
+		}
+		node, err := cluster.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() { done <- node.Run(ctx) }()
+		nodes[peer.ID] = node
+		stop[peer.ID] = sync.OnceFunc(func() {
+			cancel()
+			if err := errors.Join(<-done, node.Close()); err != nil {
+				t.Errorf("stop %s: %v", peer.ID, err)
+			}
+		})
+		t.Cleanup(stop[peer.ID])
+	}
+	return nodes, stop
 }

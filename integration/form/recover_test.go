@@ -106,7 +106,11 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 		})
 	}
 	tc.stopNode(3, syscall.SIGTERM)
-	tc.runRecover(3, 0, "-y")
+	tc.spctl(1, 0, "cluster", "wait")
+	if got := tc.runRecover(3, 1, "-y", "--key-file", tc.dir+"/key"); !strings.Contains(got, "has a leader") {
+		t.Errorf("recover beside a leader = %s, want a refusal", got)
+	}
+	tc.runRecover(3, 0, "-y") // without the key, it can't ask the others
 
 	tc.startNode(3, tc.addr(3)) // it doesn't know where the others are
 	for i := 1; i <= 3; i++ {
