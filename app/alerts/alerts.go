@@ -157,13 +157,21 @@ func (w *Watcher) desiredClusterAlerts(
 		return a.Kind == saltpeter.AlertMaintenance || now.Sub(since) >= debounceDelay
 	}
 
+	debounceCauses := func(a saltpeter.Alert) (areDue bool) {
+		areDue = true
+		for _, cause := range health.CausesOf(a) {
+			areDue = debounce(cause) && areDue
+		}
+		return areDue
+	}
+
 	// Keep or raise the alerts for the current problems.
 	var next []saltpeter.Alert
 	for _, a := range detected {
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
 		hasWaited := a.Kind == saltpeter.AlertChannel || a.Kind == saltpeter.AlertOverload
-		if containsAlert(active, a) || hasDeadline || hasWaited || (!containsAlert(expected, a) && debounce(a)) {
+		if containsAlert(active, a) || hasDeadline || hasWaited || (!containsAlert(expected, a) && debounceCauses(a)) {
 			next = append(next, a)
 		}
 	}

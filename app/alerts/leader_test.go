@@ -205,3 +205,22 @@ func TestNodeThatStopsAnsweringKeepsItsAlerts(t *testing.T) {
 		r.expect(time.Hour, "node[ops]")
 	})
 }
+
+func TestShortOutagesOfDifferentNodesDoNotAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		var down atomic.Int32
+		r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
+			member := api.ClusterMember{Member: api.Member{Name: fmt.Sprint("n", down.Load())}, State: "unreachable"}
+			return api.Cluster{Leader: "leader", Voters: 3, Members: []api.ClusterMember{member}}, nil
+		}
+		r.lead()
+
+		for node := range int32(3) {
+			down.Store(node)
+			r.expect(45 * time.Second)
+		}
+
+		r.expect(30*time.Second, "node[ops]", "quorum[ops]")
+	})
+}

@@ -38,7 +38,7 @@ func AlertsOf(checks []api.Check) (alerts []saltpeter.Alert) {
 		k := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool {
 			return a.Kind == alert.Kind && a.Name == alert.Name
 		})
-		alert.Sources = []string{"check=" + checks[i].Check, "node=" + checks[i].Node}
+		alert.Sources = append([]string{"check=" + checks[i].Check, "node=" + checks[i].Node}, alert.Sources...)
 		if k >= 0 {
 			alerts[k].Sources = append(alerts[k].Sources, alert.Sources...)
 		}
@@ -64,6 +64,21 @@ func alertOf(c *api.Check) (alert saltpeter.Alert, ok bool) {
 	name := "the check \"" + c.Check + "\" of " + cmp.Or(c.Node, "the cluster")
 	text := "The cluster is unhealthy: " + c.Line()
 	return saltpeter.Alert{Kind: saltpeter.AlertHealth, Name: name, Text: text}, c.Level == api.LevelFail
+}
+
+// faultyNodeLabel begins the sources that name the nodes because of which the cluster can't lose another.
+const faultyNodeLabel = "faulty="
+
+// CausesOf returns the problems that must each have lasted before an alert is raised: the alert itself, and the fault
+// of each node behind it. So the short outages of different nodes don't add up. Kind and Name identify each cause.
+func CausesOf(alert saltpeter.Alert) []saltpeter.Alert {
+	causes := []saltpeter.Alert{alert}
+	for _, source := range alert.Sources {
+		if strings.HasPrefix(source, faultyNodeLabel) {
+			causes = append(causes, saltpeter.Alert{Kind: alert.Kind, Name: source})
+		}
+	}
+	return causes
 }
 
 var kindsThatNodesReport = []saltpeter.AlertKind{

@@ -244,7 +244,7 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 		f.Add(api.LevelWarn, "quorum", noNode, "repair the nodes that are down or faulty, or add one",
 			"the cluster can't lose any of its %d voters", status.Voters)
 		if status.Voters > 2 { // a cluster of two can never lose a node
-			f.raise(saltpeter.AlertQuorum, "", describeMissingReserve(status))
+			f.raiseMissingReserve(status)
 		}
 	} else {
 		f.Add(api.LevelOK, "quorum", noNode, noHint, "%d of %d voters may fail", status.CanLose, status.Voters)
@@ -268,17 +268,22 @@ func (f *Findings) checkVoterCount(view *fsm.View, now func() time.Time) {
 	}
 }
 
-func describeMissingReserve(status *api.Cluster) string {
-	var faults []string
+func (f *Findings) raiseMissingReserve(status *api.Cluster) {
+	var faults, sources []string
 	for i := range status.Members {
-		if m := &status.Members[i]; m.State == "unreachable" {
-			faults = append(faults, m.Name+" does not answer")
-		} else if m.Stuck != "" {
-			faults = append(faults, m.Name+" "+m.Stuck)
+		m := &status.Members[i]
+		fault := m.Stuck
+		if m.State == "unreachable" {
+			fault = "does not answer"
+		}
+		if fault != "" {
+			faults = append(faults, m.Name+" "+fault)
+			sources = append(sources, faultyNodeLabel+m.Name)
 		}
 	}
-	return fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
-		status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready"))
+	f.raise(saltpeter.AlertQuorum, "", fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
+		status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready")))
+	(*f)[len(*f)-1].Alert.Sources = sources
 }
 
 // checkMember checks that a member responds, votes, keeps up with the log, and matches the leader's clock and version.

@@ -1,11 +1,13 @@
 package member
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
 )
 
 func TestProblemOutlastsOnlyShortGaps(t *testing.T) {
@@ -26,5 +28,25 @@ func TestProblemOutlastsOnlyShortGaps(t *testing.T) {
 	if afterShortGap != 100 || afterLongGap != 132 || len(admin.FailedChecks()) != 1 {
 		t.Errorf("the problem began at %d and %d, want 100 and 132; failed: %+v",
 			afterShortGap, afterLongGap, admin.FailedChecks())
+	}
+}
+
+func TestMissingReserveIsTimedForEachNode(t *testing.T) {
+	var admin ClusterAdmin
+	var result api.Health
+	for second, name := range []string{"n1", "n2"} {
+		members := []api.ClusterMember{{Member: api.Member{Name: name}, State: "unreachable"}}
+		result = health.CheckCluster(&api.Cluster{Leader: "n3", Voters: 3, Members: members}, nil, nil)
+		admin.checked.Store(admin.lastCheck().next(result, time.Unix(int64(second), 0)))
+	}
+
+	alerts := health.AlertsOf(result.Checks)
+	i := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool { return a.Kind == saltpeter.AlertQuorum })
+	var got []int64
+	for _, cause := range health.CausesOf(alerts[i]) {
+		got = append(got, admin.ProblemSince(cause).Unix())
+	}
+	if !slices.Equal(got, []int64{0, 1}) {
+		t.Errorf("the causes began at %v, want 0 for the alert and 1 for n2", got)
 	}
 }

@@ -84,8 +84,10 @@ func (r checkResult) next(result api.Health, now time.Time) checkResult {
 		}
 	}
 	for _, alert := range health.AlertsOf(result.Checks) {
-		key := alertKey{alert.Kind, alert.Name}
-		seen[key] = sighting{cmp.Or(r.seen[key].first, now), now}
+		for _, cause := range health.CausesOf(alert) {
+			key := alertKey{cause.Kind, cause.Name}
+			seen[key] = sighting{cmp.Or(r.seen[key].first, now), now}
+		}
 	}
 	return checkResult{failedChecks(result), seen}
 }
