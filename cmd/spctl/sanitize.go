@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	plaintext "github.com/syscollective/saltpeter/internal/plain"
 )
@@ -35,13 +36,11 @@ func sanitizeLine(line string) string {
 		return line
 	}
 
-	line, colored := keepOnlyColors(expandC1Controls.Replace(line))
-
-	// A line that overwrites itself loses its colors too, because applyCursorMoves works on plain text.
+	line = expandC1Controls.Replace(line)
 	if strings.ContainsAny(line, "\r\b") {
-		line = applyCursorMoves(plaintext.StripEscapes(line))
-		colored = false
+		line = applyCursorMoves(line)
 	}
+	line, colored := keepOnlyColors(line)
 
 	// Remove the remaining control characters, except the ESC that begins a color sequence.
 	line = strings.Map(func(r rune) rune {
@@ -125,17 +124,27 @@ func isPlainASCII(line string) bool {
 	return true
 }
 
-// applyCursorMoves applies the carriage returns and backspaces in a line as a terminal would, and returns the text that
-// stays visible. Progress bars use these characters to overwrite earlier text.
+// applyCursorMoves applies the carriage returns, backspaces and "erase line" sequences in a line as a terminal would,
+// and returns the text that stays visible, without colors. Progress bars use these to overwrite earlier text.
 func applyCursorMoves(line string) string {
 	var cells []rune
 	cursor := 0
-	for _, r := range line {
+	for line != "" {
+		r, size := utf8.DecodeRuneInString(line)
 		switch r {
 		case '\r':
 			cursor = 0
 		case '\b':
 			cursor = max(cursor-1, 0)
+		case '\x1b':
+			size, _ = plaintext.EscapeLength(line)
+			switch sequence := line[1:size]; {
+			case sequence == "[K", sequence == "[0K":
+				cells = cells[:cursor]
+			case sequence == "[2K", sequence == "[1K" && cursor == len(cells):
+				cells = nil
+				cursor = 0 // a terminal would indent the next text instead
+			}
 		default:
 			if cursor == len(cells) {
 				cells = append(cells, r)
@@ -143,6 +152,7 @@ func applyCursorMoves(line string) string {
 			cells[cursor] = r
 			cursor++
 		}
+		line = line[size:]
 	}
 	return string(cells)
 }

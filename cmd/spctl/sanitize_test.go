@@ -12,6 +12,14 @@ func TestSanitizeLine(t *testing.T) {
 		"dos\r":                     "dos",
 		"copying 10%\rcopying 100%": "copying 100%",
 		"abcdef\rXY":                "XYcdef",
+		"copying\r\x1b[Kdone":       "done",
+		"copying\rdone\x1b[0K":      "done",
+		"copying\r\x1b[2Kdone":      "done",
+		"copying\x1b[2K\rdone":      "done",
+		"copying\x1b[1K\rdone":      "done",
+		"copying\r\u009bKdone":      "done",
+		"a\x1b[2Kb":                 "ab",
+		"a\rb\x1b":                  "b",
 		"ab\bc":                     "ac",
 		"\x1b[31mred":               "\x1b[31mred\x1b[0m",
 		"\x1b[1;31mred\x1b[0m":      "\x1b[1;31mred\x1b[0m",
@@ -43,6 +51,14 @@ func TestSanitizeLine(t *testing.T) {
 		if got := sanitizeLine(in); got != want {
 			t.Errorf("sanitizeLine(%q) = %q, want %q", in, got, want)
 		}
+	}
+}
+
+func TestPrintableKeepsJoinersAndSpaces(t *testing.T) {
+	const text = "می\u200cشود 👩\u200d💻 a\u00a0b\u3000c"
+
+	if got := printable(text + "\u202e\x1b"); got != text+"\uFFFD\uFFFD" {
+		t.Errorf("printable = %q, want only the control characters replaced", got)
 	}
 }
 
