@@ -35,7 +35,7 @@ type ConfigPushed struct {
 	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
 	// "saltpeter_config".
 	Keys map[string][]string `json:"keys,omitempty"`
-	// Details says more about the entries of Keys.
+	// Details says more about the entries of Keys, and about the first 100 added jobs.
 	Details map[string]ChangeDetails `json:"details,omitempty"`
 	// DroppedFiles names the files of the active configuration that are missing or empty in the push. It is omitted if
 	// those files are unknown, because older nodes recorded the revision.

@@ -198,6 +198,15 @@ j:
 				t.Errorf("next starts = %v, want three at 02:00", starts)
 			}
 		}
+		for _, isRestricted := range []bool{false, true} {
+			added := files("2")
+			added[0].Text = strings.Replace(added[0].Text, "\nj:", "\nk:", 1)
+			details := push(api.ConfigPush{Files: added, DryRun: true, Restricted: isRestricted})["k"]
+			const want = `[{batch_size  2} {notify  ["chat"]} {schedule  "0 2 1 1 *"} {targets  "m1"}]`
+			if got := fmt.Sprint(details.Values); got != want || len(details.NextStarts) != 3 {
+				t.Errorf("new job = %v, want %s and three starts", details, want)
+			}
+		}
 		values := push(api.ConfigPush{Files: files("2"), DryRun: true, ShowCommands: true})["j"].Values
 		if len(values) != 4 || values[1].Old != `"run secret1 | grep a | gzip"` {
 			t.Errorf("values with commands = %v, want command and reboot too", values)

@@ -49,6 +49,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	}
 	out.Details = map[string]api.ChangeDetails{
 		"backup_databases": job,
+		"fresh":            {Values: []api.ChangedValue{{Key: "targets", New: `"web-*"`}}},
 		"saltpeter_config": {Values: []api.ChangedValue{{Key: "history_age", Old: `"35d"`, New: `"90d"`}}},
 	}
 

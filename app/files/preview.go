@@ -124,11 +124,20 @@ func addChangedKeys(out *api.ConfigPushed, view *fsm.View, files *config.Result,
 		out.Keys[settingsSection] = keys
 		out.Details[settingsSection] = describeSettingsChange(view.Settings(), &files.Settings, keys)
 	}
-	for _, name := range out.Changes.Changed {
-		// files.Jobs is sorted by name.
-		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
+	findJob := func(name string) (index int, found bool) { // files.Jobs is sorted by name
+		return slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
 			return strings.Compare(j.Name, name)
 		})
+	}
+	noJob := &saltpeter.Job{Written: []byte("{}")}
+	for _, name := range out.Changes.Added[:min(len(out.Changes.Added), maxPreviewedNewJobs)] {
+		if index, found := findJob(name); found {
+			keys := jsonkeys.Differing(noJob.Written, files.Jobs[index].Written)
+			out.Details[name] = describeJobChange(noJob, files.Jobs[index], keys, req.ShowCommands)
+		}
+	}
+	for _, name := range out.Changes.Changed {
+		index, found := findJob(name)
 		oldJob, known := view.Job(name)
 		if !found || !known {
 			continue

@@ -22,6 +22,7 @@ import (
 const (
 	maxPreviewValueBytes = 2000
 	previewedStarts      = 3
+	maxPreviewedNewJobs  = 100 // spctl prints no more
 )
 
 var (
@@ -85,14 +86,50 @@ func changedValues(before, after map[string]any, keys []string) (values []api.Ch
 		looksPrivate := strings.Contains(oldText+newText, "://") || script.MayContainSecret(oldText+"\n"+newText)
 		isPrivate := slices.Contains(privateKeys, key) || (looksPrivate && !slices.Contains(commandKeys, key))
 		if !isPrivate && !reflect.DeepEqual(before[key], after[key]) {
-			values = append(values, api.ChangedValue{
-				Key: key,
-				Old: plain.Truncate(oldText, maxPreviewValueBytes),
-				New: plain.Truncate(newText, maxPreviewValueBytes),
-			})
+			oldText, newText = shortenChange(oldText, newText)
+			values = append(values, api.ChangedValue{Key: key, Old: oldText, New: newText})
 		}
 	}
 	return values
+}
+
+// shortenChange fits the two versions of a value into maxPreviewValueBytes each. It omits what they share first.
+func shortenChange(oldText, newText string) (string, string) {
+	if max(len(oldText), len(newText)) <= maxPreviewValueBytes {
+		return oldText, newText
+	}
+	if removed, added := omitSharedItems(oldText, newText), omitSharedItems(newText, oldText); removed != added {
+		oldText, newText = removed, added
+	}
+
+	const contextBytes = 100
+	shared := 0
+	for shared < min(len(oldText), len(newText)) && oldText[shared] == newText[shared] {
+		shared++
+	}
+	shorten := func(text string) string {
+		if shared > contextBytes {
+			text = "…" + strings.ToValidUTF8(text[shared-contextBytes:], "")
+		}
+		return plain.Truncate(text, maxPreviewValueBytes)
+	}
+	return shorten(oldText), shorten(newText)
+}
+
+// omitSharedItems replaces each series of comma-separated items that the other list has too with an ellipsis.
+func omitSharedItems(list, other string) string {
+	const punctuation = `[]" `
+	isShared := map[string]bool{}
+	for item := range strings.SplitSeq(other, ",") {
+		isShared[strings.Trim(item, punctuation)] = true
+	}
+	items := strings.Split(list, ",")
+	for i, item := range items {
+		if isShared[strings.Trim(item, punctuation)] {
+			items[i] = "…"
+		}
+	}
+	return strings.Join(slices.Compact(items), ",")
 }
 
 // encodeValue returns a decoded JSON value as JSON, or "" for nil.

@@ -282,10 +282,14 @@ func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
 			texts[name] = ": " + printable(strings.Join(keys, ", "))
 		}
 	}
-	for _, job := range preview.Changes.Changed {
+	for i, job := range slices.Concat(preview.Changes.Added, preview.Changes.Changed) {
 		details := preview.Details[job]
 		for _, v := range details.Values {
-			texts[job] += "\n    " + printable(v.Key) + ": " + describe(v)
+			value := describe(v)
+			if isAdded := i < len(preview.Changes.Added); isAdded {
+				value = printable(v.New)
+			}
+			texts[job] += "\n    " + printable(v.Key) + ": " + value
 		}
 		var starts []string
 		for _, start := range details.NextStarts {
