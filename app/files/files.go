@@ -82,13 +82,24 @@ func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(p
 	// Ignore the error: without saved settings, this counts as the node's first start.
 	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	f.loadPersistedState()
-	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatestFiles, onProgress) // also sets f.latest
+	watcherLog := slog.New(watcherLogHandler{log.Handler(), f})
+	f.watcher = config.NewWatcher(n.ConfigDir, watcherLog, f.setLatestFiles, onProgress) // also sets f.latest
 	f.startSettings = f.chooseStartSettings()
 
 	for _, p := range n.SecurityWarnings(f.startSettings) {
 		log.Warn("configuration", "problem", p.String())
 	}
 	return f
+}
+
+// watcherLogHandler drops the warnings about files that a pushed configuration overrides.
+type watcherLogHandler struct {
+	slog.Handler
+	files *Files
+}
+
+func (h watcherLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.Handler.Enabled(ctx, level) && (level < slog.LevelWarn || !h.files.IsPushed())
 }
 
 // chooseStartSettings returns the settings that the node starts with. Normally they come from the configuration files.

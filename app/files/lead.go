@@ -169,8 +169,9 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 
 		// Publish the result, unless the scheduler is starting or stopping, or this node's term has ended.
 		schedulerNotRunning := errors.Is(err, scheduler.ErrNotLeading)
+		areFilesIgnored := isActivationBlocked(err) && leader.Active().Pushed
 		if !schedulerNotRunning && ctx.Err() == nil {
-			if isNewErr := f.recordActivationAttempt(files, err); isNewErr {
+			if isNewErr := f.recordActivationAttempt(files, err); isNewErr && !areFilesIgnored {
 				f.log.Warn("configuration not applied", "err", err)
 			}
 		}

@@ -361,8 +361,8 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
 			t.Errorf("Reload of broken files = %+v, %v, want an error and the push still active", got, err)
 		}
-		if p := n.Problems(); len(p) == 0 || p[0].Level != config.LevelWarning {
-			t.Errorf("problems = %+v, want a warning first", p)
+		if p := n.Problems(); len(p) != 0 {
+			t.Errorf("problems of broken files = %+v, want none", p)
 		}
 		n.writeJob("k")
 		for _, dryRun := range []bool{true, false} {
@@ -386,6 +386,25 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			t.Errorf("Reload with Source = %+v, %v, want active and no longer pushed", got, err)
 		}
 		stop()
+	})
+}
+
+func TestRestartedLeaderLogsNoWarningAboutIgnoredFiles(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		leader.addRevision("pushed", true, "j")
+		n.compareWithActive(leader.Active())
+		n.writeText("k: {schedule: never, targets: m1}\n")
+		var log strings.Builder
+
+		n.Files = Open(n.Files.node, true, slog.New(slog.NewTextHandler(&log, nil)), nil)
+		stop := n.startLeading(leader, false)
+		synctest.Wait()
+		stop()
+
+		if got := log.String(); strings.Contains(got, "WARN") {
+			t.Errorf("log = %s, want no warning", got)
+		}
 	})
 }
 

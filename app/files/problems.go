@@ -8,12 +8,12 @@ import (
 )
 
 // Problems returns the problems with this node's configuration files, in a form that all users may see. It therefore
-// quotes no lines from the files. While a pushed configuration overrides the files, their errors become warnings.
+// quotes no lines from the files. Files that a pushed configuration overrides have no problems.
 func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
-		return f.problemsInOverriddenFiles()
+		return f.node.SecurityWarnings(f.pushed.Settings)
 	}
 
 	isFreshInstall := f.isFreshInstall()
@@ -77,21 +77,6 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 		out[i].Source = ""
 	}
 	return out
-}
-
-// problemsInOverriddenFiles returns the problems to report while a pushed configuration overrides this node's files.
-// The caller must hold f.mu.
-func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
-	// The files are not in use. It is fine to have none, and their errors are only warnings.
-	if f.latest.Counts.Files > 0 {
-		out = f.fileProblems()
-	}
-	for i := range out {
-		if out[i].Level == config.LevelError {
-			out[i].Level = config.LevelWarning
-		}
-	}
-	return append(out, f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
 // activationProblem explains why the leader could not activate its configuration files. The caller must hold f.mu.

@@ -156,8 +156,8 @@ func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	}
 	defer f.mu.Unlock()
 
-	// A pushed configuration overrides the files, so Problems would turn their errors into warnings. But this user has
-	// asked about the files. Return the real errors and, except in a dry run, the reason why the files are ignored.
+	// A pushed configuration overrides the files, so Problems would omit their errors. But this user has asked about
+	// the files. Return the errors and, except in a dry run, the reason why the files are ignored.
 	out := f.fileProblems()
 	if f.activateErr != nil && !dryRun {
 		out = append(out, f.activationProblem())

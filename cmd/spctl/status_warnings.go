@@ -127,7 +127,6 @@ func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
 
 // addMemberProblems warns about nodes that are down or stuck, or whose files differ from the active configuration.
 func (w *statusWarnings) addMemberProblems(s *api.Status) {
-	var differFromPushed []string
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		if m.Seen == "gone" {
@@ -137,20 +136,10 @@ func (w *statusWarnings) addMemberProblems(s *api.Status) {
 		}
 
 		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
-		if !differs {
-			continue
-		}
-		switch {
-		case s.Config.Source == api.SourcePushed:
-			differFromPushed = append(differFromPushed, m.Name)
-		case m.ID != s.Node.ID: // the responding node reports its own files in s.Config.Problems
+		// The responding node reports its own files in s.Config.Problems.
+		if differs && s.Config.Source != api.SourcePushed && m.ID != s.Node.ID {
 			w.addf(yellow, "%s: its configuration files differ from the active ones", m.Name)
 		}
-	}
-
-	// The nodes' files are ignored after a push, so a difference is only worth a note.
-	if len(differFromPushed) > 0 {
-		w.addf(plain, "%s: files differ from the pushed configuration", strings.Join(differFromPushed, ", "))
 	}
 }
 
