@@ -16,6 +16,8 @@ type FailedRunGroup struct {
 	// JobFailsElsewhere names the machines on which the job is still failing, except those that failed in Newest. It is
 	// set only in the job's first group.
 	JobFailsElsewhere []string `json:"job_fails_elsewhere,omitempty"`
+	// JobKnown is the mark of a job whose state is "known". It is set only in the job's first group.
+	JobKnown *Known `json:"job_known,omitempty"`
 
 	Count int `json:"count"` // number of runs
 	// First and Last are when the first and the last of the runs ended.

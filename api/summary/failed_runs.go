@@ -56,6 +56,7 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 		isFirstOfJob := i == 0 || out.Groups[i-1].Job != g.Job
 		if j, exists := s.View.Job(g.Job); exists && isFirstOfJob {
 			g.JobFailsElsewhere = machinesFailingFromOtherRuns(s.View, &j, g.Newest.Num)
+			g.JobKnown = KnownFailureOf(j.Known)
 		}
 	}
 	return out, ctx.Err()

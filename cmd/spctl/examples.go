@@ -27,7 +27,7 @@ var examples = map[string]string{
 	"spctl jobs planned": "spctl jobs planned\nspctl jobs planned backup",
 	"spctl jobs pause":   "spctl jobs pause backup --for 2h --reason 'new disks'",
 	"spctl jobs resume":  "spctl jobs resume backup",
-	"spctl jobs known":   "spctl jobs known backup 'disk is ordered' --for 3d",
+	"spctl jobs known":   "spctl jobs known backup --reason 'disk is ordered' --for 3d",
 	"spctl exec": "spctl exec 'web-*' --note 'ticket 4711' -- systemctl restart nginx\n" +
 		"spctl exec 'G@os:Debian' --type compound --at-once 10 'df -h | tail -1'",
 	"spctl resources": "spctl resources",

@@ -52,7 +52,8 @@ func TestKnownFailureIsShown(t *testing.T) {
 	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
 	addr := serve(t, n)
 	for command, want := range map[string]string{
-		"jobs":             `failed on 1 of 1 \(known\)`,
+		"jobs":             `failed on 1 of 1 \(known\), disk is ordered`,
+		"report":           `marked as known by mira at 2026-11-23 07:05:00 UTC: disk is ordered`,
 		"jobs show dump":   `Known +by mira at 2026-11-23 07:05:00 UTC: disk is ordered`,
 		"why dump":         `marked as known by mira at 2026-11-23 07:05:00 UTC: disk is ordered`,
 		"why dump -o json": `"known":\{"by":"mira"`,

@@ -83,8 +83,19 @@ func TestKnownMarkWithExpiryIsListedAtOnce(t *testing.T) {
 	}
 }
 
-func TestKnownRefusesInvalidExpiry(t *testing.T) {
-	for _, flags := range []string{"--for 0", "--for=-1h", "--for soon", "--for 2h --off"} {
+func TestKnownTakesReasonAsFlag(t *testing.T) {
+	n := apitest.New()
+	n.AddJobsWithProblems()
+
+	assertCommandPrints(t, n, "jobs known killed --reason ticket-7", 0, "marked as known")
+
+	assertCommandPrints(t, n, "jobs show killed", 0, ": ticket-7")
+}
+
+func TestKnownRefusesInvalidFlags(t *testing.T) {
+	for _, flags := range []string{
+		"--for 0", "--for=-1h", "--for soon", "--for 2h --off", "--reason a --off", "a --reason b",
+	} {
 		t.Run(flags, func(t *testing.T) {
 			n := apitest.New()
 			n.AddJobsWithProblems()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	plaintext "github.com/syscollective/saltpeter/internal/plain"
 )
 
 func (c *cli) showJobs(jobs []api.Job) {
@@ -76,7 +77,9 @@ func (c *cli) jobListRow(j *api.Job) []any {
 		}
 	}
 	if j.Known != nil { // a user has marked the failure as known
-		result = cell{result.text + " (known)", yellow}
+		const maxReasonBytes = 60
+		reason := plaintext.Truncate(j.Known.Remark, maxReasonBytes)
+		result = cell{joinNonEmpty(", ", result.text+" (known)", reason), yellow}
 	}
 
 	next := c.nextRunCell(j)

@@ -11,16 +11,20 @@ import (
 
 func (c *cli) knownFailureCommand() *cobra.Command {
 	var off bool
-	var durationText string
+	var durationText, reason string
 	cmd := &cobra.Command{
-		Use:   "known JOB [REMARK]",
+		Use:   "known JOB [REASON]",
 		Short: "Mark a job's open problems as known, so that new ones stand out",
 		Long: "Mark a job's open problems as known. The mark covers each of them until it ends, or until --for has " +
 			"passed. A problem that begins later, for example on another machine, is reported as usual.",
-		Args: argsInRange(1, "JOB", "REMARK"),
+		Args: argsInRange(1, "JOB", "REASON"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			if off && len(args) > 1 {
-				return usageErrorf("--off takes no remark")
+			if reason != "" && len(args) > 1 {
+				return usageErrorf("the reason is given twice").WithHint("leave out the argument or --reason")
+			}
+			remark := firstArgOr(args[1:], reason)
+			if off && remark != "" {
+				return usageErrorf("--off takes no reason")
 			}
 			duration, err := parseDurationFlag("--for", durationText)
 			if err != nil {
@@ -30,7 +34,6 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 				return usageErrorf("--off and --for can't be combined").WithHint("leave out one of them")
 			}
 			job := args[0]
-			remark := firstArgOr(args[1:], "")
 
 			var resp client.Answer[api.KnownJob]
 			if off {
@@ -53,6 +56,7 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 			})
 		}),
 	}
+	cmd.Flags().StringVar(&reason, "reason", "", "why; the same as REASON")
 	cmd.Flags().BoolVar(&off, "off", false, "remove the mark")
 	cmd.Flags().StringVar(&durationText, "for", "", "for how long at most, such as 2h or 7d")
 	return cmd

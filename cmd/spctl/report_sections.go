@@ -168,6 +168,9 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	if names := g.JobFailsElsewhere; len(names) > 0 {
 		message = joinNonEmpty("; also ", message, "still failing on "+joinFirstNames(names))
 	}
+	if g.JobKnown != nil {
+		message = joinNonEmpty("; ", message, "marked as known "+c.describeKnownFailure(g.JobKnown))
+	}
 	return message
 }
 
