@@ -78,7 +78,7 @@ func (w *Window) IsOwnedBy(owner string) bool {
 	case w.Scope == ScopeAll && (w.Actor == "saltpeter recover" || w.Reason == "restored from a backup"):
 		return owner == ClusterOwner
 	case kind == "person":
-		return SessionUser(w.Actor) == name
+		return SessionUser(w.Actor) == name && len(w.Actor) == len(name+"-k3xq7a")
 	default:
 		return w.Actor == name && owner != ClusterOwner
 	}

@@ -16,8 +16,8 @@ type Window struct {
 	// Lifted is when the window was ended explicitly, or null if it was not.
 	Lifted Time   `json:"lifted"`
 	Actor  string `json:"actor"`
-	// Owner is "token NAME", "person NAME" (single sign-on), "login NAME" (the socket, or anonymous) or "cluster". It is
-	// omitted for the configuration files, and if an older release began the window.
+	// Owner is "token NAME", "person NAME" (single sign-on), "login NAME" (the socket, or anonymous) or "cluster". It
+	// is omitted for the configuration files, and if an older release began the window.
 	Owner  string `json:"owner,omitempty"`
 	Reason string `json:"reason"`
 	// Planned reports whether the window is scheduled to start in the future.

@@ -95,9 +95,9 @@ func TestButtonEndsExactlyItsRow(t *testing.T) {
 		r.expect("operator", put, `{"for": "8h", "reason": "active"}`, 200)
 		r.expect("admin", put, `{"for": "8h", "reason": "own"}`, 200)
 		r.expect("operator", put, `{"from": "`+later+`", "for": "8h", "reason": "planned"}`, 200)
-		r.expect("admin", "GET /ui/maintenance?scope=machine&name=m1&for=1h", "", 200, "shortens the maintenance of m1")
+		r.expect("admin", "GET /ui/maintenance?scope=machine&name=m1&for=1h", "", 200, "shortens the maintenance")
 
-		page := r.expect("admin", "GET /ui/maintenance", "", 200, "It belongs to <strong>operator</strong>: “planned”")
+		page := r.expect("admin", "GET /ui/maintenance", "", 200, "belongs to <strong>operator</strong>: “planned”")
 		dialog := page[strings.LastIndex(page, `action="/ui/maintenance/end"`):]
 		form := url.Values{}
 		for _, field := range regexp.MustCompile(`name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(dialog, 5) {

@@ -124,7 +124,7 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	summary := a.replaceJobs(c, old.Jobs, jobs)
 	a.recordPastRevision(c, summary)
 	if s.followsRenamedJobs() {
-		s.moveWindowsOfRenamedJobs(old.Jobs, a.env.Millis)
+		s.windows = s.windowsAfterRenames(s, old.Jobs, a.env.Millis)
 	}
 	for _, jd := range old.Jobs {
 		s.addDefinitionRef(jd.Digest, -1)

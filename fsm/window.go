@@ -99,22 +99,18 @@ func (s *state) selectWindowsToEnd(f saltpeter.WindowFilter, caller string, nowM
 	return slices.DeleteFunc(windows, func(w *saltpeter.Window) bool { return !f.Selects(w, caller) })
 }
 
-// carryOverWindows adds the old state's active and planned windows to the restored state s. Each takes the place of
-// what the backup has for the same owner and time.
+// carryOverWindows adds the old state's active and planned windows to the restored state s. A window that the backup
+// has too keeps its current end and reason.
 func (s *state) carryOverWindows(old *state, nowMillis int64) {
+	current := s.windowsAfterRenames(old, old.revision.Jobs, nowMillis)
 	isDropped := func(w *saltpeter.Window) bool { return w.File || !w.IsOpen(nowMillis) }
 	list := slices.DeleteFunc(slices.Clone(s.windows.list), func(w *saltpeter.Window) bool {
-		return slices.ContainsFunc(old.windows.forScope(w.Scope, w.Name), func(current *saltpeter.Window) bool {
-			sameOwner := w.IsOwnedBy(current.Owner)
-			if current.Owner == "" {
-				sameOwner = w.Owner == "" && w.Actor == current.Actor
-			}
-			bothActive := isWindowActive(w, nowMillis) && isWindowActive(current, nowMillis)
-			sameTime := bothActive || w.FromMillis == current.FromMillis
-			return !isDropped(current) && areEquivalentWindows(w, current) && sameOwner && sameTime
+		return slices.ContainsFunc(current.forScope(w.Scope, w.Name), func(c *saltpeter.Window) bool {
+			isSame := areEquivalentWindows(w, c) && w.FromMillis == c.FromMillis && mayReplace(c.Owner, w)
+			return isSame && !isDropped(c)
 		})
 	})
-	s.windows = newWindowSet(append(list, slices.DeleteFunc(slices.Clone(old.windows.list), isDropped)...))
+	s.windows = newWindowSet(append(list, slices.DeleteFunc(slices.Clone(current.list), isDropped)...))
 }
 
 // maxClockSkewMillis is how far log entry timestamps may go backward in normal operation. They can go backward because

@@ -16,7 +16,7 @@ func (h *harness) applyAs(owner string, c Command) any {
 	env := h.envelope()
 	_, env.Actor, _ = strings.Cut(owner, " ")
 	if strings.HasPrefix(owner, "person ") {
-		env.Actor += fmt.Sprint("-", h.index) // each session has another name
+		env.Actor += fmt.Sprintf("-%06d", h.index) // each session has another name
 	}
 	env.KeyPrefix = owner + " "
 	result := h.applyWith(env, c)
@@ -63,7 +63,7 @@ func TestWindowsOfDifferentOwnersOverlap(t *testing.T) {
 
 func TestWindowsFromBeforeRules10KeepTheirOwners(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules9{})
-	owners := []string{"login root", "person ann-lee", "token deploy"}
+	owners := []string{"login root", "person ann-lee", "token deploy-ci"}
 	for i, owner := range owners {
 		h.applyAs(owner, stopMachine(fmt.Sprint("m", i), owner))
 	}
@@ -72,6 +72,7 @@ func TestWindowsFromBeforeRules10KeepTheirOwners(t *testing.T) {
 	for i, owner := range owners {
 		off := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint("m", i)}
 		h.applyAs("token other", off)
+		h.applyAs("person deploy", off)
 		h.assertOpenWindows(owners[i:]...)
 		h.applyAs(owner, off)
 		h.assertOpenWindows(owners[i+1:]...)
@@ -97,6 +98,23 @@ func TestRestoreKeepsCurrentWindows(t *testing.T) {
 	h.assertOpenWindows("backup's", "changed", "everything", "planned")
 	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
 	h.assertOpenWindows("backup's", "changed", "planned")
+}
+
+func TestWindowsFollowJobThatRestoreRenames(t *testing.T) {
+	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("old"))
+	h.applyAs("token ann", &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "old", Reason: "both"}})
+	parts := h.takeBackup(false)
+	h.configure(saltpeter.DefaultSettings(), testJob("new"))
+	h.applyAs("token bob", &SetWindow{
+		Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "new", Reason: "later"},
+	})
+
+	mustAccept(t, h.restore("r", parts))
+	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
+
+	h.assertOpenWindows("both", "later")
+	h.applyAs("token ann", &LiftWindow{Scope: saltpeter.ScopeJob, Name: "old"})
+	h.assertStoppedJobs("old")
 }
 
 func TestAnybodyEndsWindowOfOlderRestoreOrRecovery(t *testing.T) {

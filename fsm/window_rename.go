@@ -23,22 +23,22 @@ func (s *state) hasActiveJob(name string) bool {
 	return ok && j.Active
 }
 
-// moveWindowsOfRenamedJobs makes the windows follow the jobs that the active revision has renamed. oldJobs lists the
-// jobs of the revision before it.
-func (s *state) moveWindowsOfRenamedJobs(oldJobs []saltpeter.JobDigest, nowMillis int64) {
+// windowsAfterRenames returns the windows of old, after they have followed the jobs that have another name in the
+// active revision of s. oldJobs lists the jobs of the revision before it, whose definitions are in old.
+func (s *state) windowsAfterRenames(old *state, oldJobs []saltpeter.JobDigest, nowMillis int64) windowSet {
 	wasActive := make(map[string]bool, len(oldJobs))
 	isRemovedWork := map[string]bool{}
 	keysOfRemoved := map[string][2]string{}
 	for _, jd := range oldJobs {
 		wasActive[jd.Name] = true
 		if !s.hasActiveJob(jd.Name) {
-			work, scheduledWork := workKeys(s.definitionByDigest(jd.Digest).job)
+			work, scheduledWork := workKeys(old.definitionByDigest(jd.Digest).job)
 			isRemovedWork[scheduledWork] = true
 			keysOfRemoved[jd.Name] = [2]string{work, scheduledWork}
 		}
 	}
 	if len(keysOfRemoved) == 0 {
-		return
+		return old.windows
 	}
 
 	added := map[string][]string{} // the names of the new jobs, by the key under which removed jobs match them
@@ -52,8 +52,8 @@ func (s *state) moveWindowsOfRenamedJobs(oldJobs []saltpeter.JobDigest, nowMilli
 		}
 	}
 
-	list := slices.Clone(s.windows.list)
-	for i, w := range s.windows.list {
+	list := slices.Clone(old.windows.list)
+	for i, w := range old.windows.list {
 		if w.Scope != saltpeter.ScopeJob || w.Pattern || !w.IsOpen(nowMillis) {
 			continue
 		}
@@ -68,5 +68,5 @@ func (s *state) moveWindowsOfRenamedJobs(oldJobs []saltpeter.JobDigest, nowMilli
 			list = append(list, &moved)
 		}
 	}
-	s.windows = newWindowSet(list)
+	return newWindowSet(list)
 }

@@ -73,6 +73,10 @@ func broadestWindow(windows []api.WindowDetail) (broadest *api.WindowDetail) {
 			continue
 		}
 		switch {
+		case broadest != nil && w.Scope == broadest.Scope && w.Name == broadest.Name:
+			if broadest.Until != 0 && (w.Until == 0 || w.Until > broadest.Until) {
+				broadest = &windows[i] // another owner's lasts longer
+			}
 		case broadest == nil, w.Scope == "all":
 			broadest = &windows[i]
 		case w.Scope == "group" && broadest.Scope != "all" && broadest.Scope != "group":

@@ -56,7 +56,10 @@ func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) 
 
 // MaintenanceOff ends the caller's maintenance windows, or with force everybody's.
 func (c *Client) MaintenanceOff(ctx context.Context, scope, name string, force bool) (Answer[api.Lifted], error) {
-	return c.endWindows(ctx, request{method: http.MethodDelete, path: maintenanceWindowPath(scope, name)}, force)
+	return c.endWindows(ctx, request{
+		method: http.MethodDelete, path: maintenanceWindowPath(scope, name), retryIfUnavailable: true,
+		nonIdempotent: scope == "all" && !force, // after the maintenance of a restore, a repeat ends the caller's too
+	}, force)
 }
 
 func (c *Client) endWindows(ctx context.Context, r request, force bool) (Answer[api.Lifted], error) {

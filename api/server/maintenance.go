@@ -44,8 +44,8 @@ func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, err
 	return scope, name, err
 }
 
-// listMaintenanceWindows responds with the maintenance windows. It omits the pauses of jobs unless they are asked for. The
-// path may filter the list by scope and name.
+// listMaintenanceWindows responds with the maintenance windows. It omits the pauses of jobs unless they are asked
+// for. The path may filter the list by scope and name.
 func (c *apiCall) listMaintenanceWindows() error {
 	scope, name, err := c.maintenanceScopeFromPath()
 	if err != nil {

@@ -147,5 +147,5 @@ func (c *apiCall) notOwnerError(request saltpeter.WindowFilter, windows []saltpe
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "nothing has ended, because the %s is not yours: %s",
 		kind, units.JoinNames(owners, len(windows), maxNamedOwners)).
-		WithHint("ask the owner, or end everybody's (force=true in the API): %s", command)
+		WithHint("ask the owner, or end all that match, whoever began them (force=true in the API): %s", command)
 }

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -172,7 +171,7 @@ func (p *PageRequest) MaintenanceImpactBetween(
 	impact := summarizer.MaintenanceImpact(ctx, windows)
 	for _, old := range findShortenedWindows(summarizer.View, windows, summarizer.Now) {
 		impact.Warnings = append(impact.Warnings,
-			fmt.Sprintf("this shortens the maintenance of %s that %s has set", cmp.Or(old.Name, "everything"), old.Actor))
+			"this shortens the maintenance of "+cmp.Or(old.Name, "everything")+" that "+old.Actor+" has set")
 	}
 	return impact, nil
 }

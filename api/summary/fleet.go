@@ -43,15 +43,10 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	})
 
 	// Mark the machines that are in maintenance.
-	for _, w := range s.View.Windows() {
-		if w.Scope != saltpeter.ScopeMachine || !w.ActiveAt(s.Now.UnixMilli()) {
-			continue
-		}
-		for name, m := range machines {
-			if w.CoversMachine(name) {
-				m.Maintenance = describeMaintenanceWindow(&w)
-				machines[name] = m
-			}
+	for name, m := range machines {
+		if w := s.windows.activeForMachine(name); w != nil {
+			m.Maintenance = describeMaintenanceWindow(w)
+			machines[name] = m
 		}
 	}
 	return machines, err
