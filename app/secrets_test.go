@@ -254,6 +254,20 @@ func TestPreviewOfOthersConfirmsNoValueInEnv(t *testing.T) {
 	})
 }
 
+func TestPreviewQuotesListsOfMaintenance(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		a := tc.leader()
+		push := pushOfSettings(a, "saltpeter_maintenance:\n  groups: [resting]")
+		push.DryRun = true
+
+		got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{}, push)
+
+		if shown := fmt.Sprintf("%#v", got.Problems); err != nil || !strings.Contains(shown, "groups: [resting]") {
+			t.Errorf("problems = %s (%v), want one that quotes the line", shown, err)
+		}
+	})
+}
+
 func TestPreviewQuotesNoCommandOrVariable(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		a := tc.leader()

@@ -43,7 +43,9 @@ func withoutPrivateLines(problems []saltpeter.Problem, showCommands bool) []salt
 	for i, p := range problems {
 		// A line may have several keys, or continue the value of an earlier one.
 		_, key, _ := strings.CutLast(p.Path, ".")
-		isKnownKey := config.IsJobKey(key) || config.IsSettingKey(key)
+		key, _, isListItem := strings.Cut(key, "[")
+		isMaintenanceList := isListItem && strings.HasPrefix(p.Path, maintenanceSection+".")
+		isKnownKey := config.IsJobKey(key) || config.IsSettingKey(key) || isMaintenanceList
 		isShownCommand := showCommands && slices.Contains(commandKeys, key)
 		isOwnLine := isShownCommand || strings.HasPrefix(strings.TrimSpace(p.Source), key+":")
 		mentions := func(key string) bool {
