@@ -23,8 +23,11 @@ const (
 	outcomeStored bulkItemOutcome = iota
 	// outcomeRejected means that the server will never accept the document.
 	outcomeRejected
-	// outcomeIndexBlocked means that the document's index is read-only, is closed or can't be created. An administrator
-	// must fix that.
+	// outcomeFailed means that the cause may be the document, as when an ingest pipeline fails on it, or its index, as
+	// when that is closed.
+	outcomeFailed
+	// outcomeIndexBlocked means that the document's index is read-only or can't be created. An administrator must fix
+	// that.
 	outcomeIndexBlocked
 	// outcomeRetry means that the server is busy, and the document should be sent again.
 	outcomeRetry
@@ -38,6 +41,8 @@ func (r *bulkItemResult) outcome() bulkItemOutcome {
 		return outcomeStored
 	case r.isDocumentError():
 		return outcomeRejected
+	case r.Error != nil && (r.Status == http.StatusBadRequest || r.Status == http.StatusInternalServerError):
+		return outcomeFailed
 	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || isClientError):
 		return outcomeIndexBlocked
 	}

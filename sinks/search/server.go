@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -48,9 +50,25 @@ type Server struct {
 }
 
 // indexMappings is the request body that creates a daily index. It turns off date detection. Otherwise, if the day's
-// first output were "2026-12-22", the server would expect a date in every later output. Users' index templates still
-// apply.
-const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
+// first output were "2026-12-22", the server would expect a date in every later output. Likewise, a whole first
+// duration would make that field an integer. Users' index templates still apply.
+const indexMappings = `{"mappings":{"date_detection":false,` +
+	`"properties":{"@timestamp":{"type":"date"},"duration":{"type":"float"}}}}`
+
+// memoryLimitPattern matches the text with which a server refuses a request for lack of memory. Its groups are the
+// sizes of the request and of the limit.
+var memoryLimitPattern = regexp.MustCompile(`_operation_bytes=(\d+), max_\w+=(\d+)`)
+
+// exceedsMemoryLimit reports whether the response says that even an idle server would have no memory for the request.
+func exceedsMemoryLimit(response []byte) bool {
+	match := memoryLimitPattern.FindSubmatch(response)
+	if match == nil {
+		return false
+	}
+	size, _ := strconv.Atoi(string(match[1]))
+	limit, _ := strconv.Atoi(string(match[2]))
+	return size > limit
+}
 
 // createIndex tries to create a daily index. It returns false only after a temporary failure, which the caller should
 // retry later. Responses such as "already exists" or "permission denied" count as success, because documents can be
@@ -71,7 +89,8 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemRes
 	switch {
 	case err != nil:
 		return nil, err
-	case status == http.StatusRequestEntityTooLarge:
+	case status == http.StatusRequestEntityTooLarge,
+		status == http.StatusTooManyRequests && exceedsMemoryLimit(response):
 		return nil, errTooLarge
 	case status != http.StatusOK:
 		return nil, fmt.Errorf("the server returned HTTP %d: %s",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -27,7 +28,7 @@ type Writer struct {
 	Server  Server
 	Outputs sinks.OutputStore
 	History RunHistory
-	// Feed is the change feed. The Writer reads events from it again if their index did not accept them earlier.
+	// Feed is the change feed. The Writer reads events from it again if it has postponed their documents.
 	Feed interface {
 		Records(from uint64, yield func(sinks.Record) bool) error
 	}
@@ -38,9 +39,11 @@ type Writer struct {
 	strictIndices  map[string]bool // indices that accept only the Python Saltpeter's fields
 	retryDelay     time.Duration
 
-	blockedIndices   map[string]*blockedIndex // by index name
-	lastBlockedRetry time.Time
-	storedCount      int // number of documents that the server has confirmed
+	backlogs      map[string]*backlog   // by index name
+	retrying      map[uint64]eventRange // the range of each postponed event that is being sent again
+	lastRetry     time.Time
+	storedCount   int // number of documents that the server has confirmed
+	storedByIndex map[string]int
 }
 
 // Wants implements sinks.Destination. It reports whether an event produces a document.
@@ -52,7 +55,8 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 		w.renderer = sinks.NewRenderer(w.Outputs)
 		w.createdIndices = map[string]bool{}
 		w.strictIndices = map[string]bool{}
-		w.blockedIndices = map[string]*blockedIndex{}
+		w.backlogs = map[string]*backlog{}
+		w.storedByIndex = map[string]int{}
 	}
 
 	for len(events) > 0 {
@@ -100,8 +104,7 @@ func (w *Writer) buildBatch(
 	return batch, nil
 }
 
-// sendWithRetries sends a batch of documents, and retries those that fail. It doesn't retry a document that is
-// permanently rejected. If an index is not accepting documents, it postpones the documents for that index.
+// sendWithRetries sends a batch of documents, until each is stored, rejected or postponed.
 func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	for len(batch) > 0 {
 		w.createMissingIndices(ctx, batch)
@@ -111,24 +114,37 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 			return ctx.Err()
 		case errors.Is(err, errTooLarge):
 			return w.resendOversizedBatch(ctx, batch, reporter)
-		case err != nil:
-			reporter.Problem(err.Error())
-		default:
-			remaining, busy := w.handleBulkResults(batch, results, reporter)
-			if len(remaining) < len(batch) { // progress resets the backoff
-				w.retryDelay = 0
+		case err == nil:
+			var busy bool
+			if batch, busy = w.handleBulkResults(batch, results, reporter); busy {
+				_ = w.backOff(ctx) // the next request notices that ctx is done
 			}
-			batch = remaining
-			if !busy {
-				continue // send any remaining documents without a pause
-			}
+			continue
 		}
 
+		reporter.Problem(err.Error())
 		if err := w.backOff(ctx); err != nil {
 			return err
 		}
+		// Once connected, a single document can make the whole request fail, as with a firewall that reads it.
+		switch opErr, ok := errors.AsType[*net.OpError](err); {
+		case ok && opErr.Op == "dial":
+		case len(batch) > 1:
+			return w.sendHalves(ctx, batch, reporter)
+		default:
+			w.postponeOrDrop(batch[0], outcomeRetry, err.Error(), reporter)
+			return nil
+		}
 	}
 	return nil
+}
+
+func (w *Writer) sendHalves(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
+	half := len(batch) / 2
+	if err := w.sendWithRetries(ctx, batch[:half], reporter); err != nil {
+		return err
+	}
+	return w.sendWithRetries(ctx, batch[half:], reporter)
 }
 
 // createMissingIndices creates the indices that the batch needs. If that fails for an index, a later call tries again.
@@ -145,11 +161,8 @@ func (w *Writer) createMissingIndices(ctx context.Context, batch []*bulkItem) {
 // resendOversizedBatch splits a batch that the server rejected as too large, and sends each half. If the batch is a
 // single document, it shortens that document's command output instead.
 func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
-	if half := len(batch) / 2; half > 0 {
-		if err := w.sendWithRetries(ctx, batch[:half], reporter); err != nil {
-			return err
-		}
-		return w.sendWithRetries(ctx, batch[half:], reporter)
+	if len(batch) > 1 {
+		return w.sendHalves(ctx, batch, reporter)
 	}
 
 	halved, err := batch[0].halveOutput()
@@ -163,19 +176,21 @@ func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, re
 	return w.sendWithRetries(ctx, batch, reporter)
 }
 
-// handleBulkResults processes the results of a bulk request. It returns the documents to send again. busy is true if
-// the server is busy, so the caller should pause first.
+// handleBulkResults processes the results of a bulk request. It returns the documents to send again at once. busy is
+// true if the server is busy, so the caller should pause first.
 func (w *Writer) handleBulkResults(
 	batch []*bulkItem, results []bulkItemResult, reporter sinks.StatusReporter,
 ) (remaining []*bulkItem, busy bool) {
-	busyReason := ""
 	for i, item := range batch {
-		switch result := &results[i]; result.outcome() {
+		result := &results[i]
+		switch outcome := result.outcome(); outcome {
 		case outcomeStored:
 			if item.legacyFieldsOnly { // the reduced form works, so use it for later documents too
 				w.strictIndices[item.index] = true
 			}
 			w.storedCount++
+			w.storedByIndex[item.index]++
+			w.retryDelay = 0
 		case outcomeRejected:
 			// Retry once with only the fields that the Python Saltpeter wrote, because a strict index mapping may allow
 			// no others.
@@ -186,16 +201,10 @@ func (w *Writer) handleBulkResults(
 				}
 			}
 			w.reportRejected(item, result.reason(), reporter)
-		case outcomeIndexBlocked:
-			w.postponeUntilIndexUnblocks(item, result.reason(), reporter)
-		case outcomeRetry:
-			remaining = append(remaining, item)
-			busyReason = fmt.Sprintf("%s: %s", item.index, result.reason())
-			busy = true
+		default:
+			w.postponeOrDrop(item, outcome, result.reason(), reporter)
+			busy = busy || outcome == outcomeRetry
 		}
-	}
-	if busy {
-		reporter.Problem(busyReason)
 	}
 	return remaining, busy
 }
