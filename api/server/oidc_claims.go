@@ -114,11 +114,14 @@ func userNameFromClaims(claims map[string]any, claim string) string {
 	return "somebody"
 }
 
-// claimStrings returns the strings in a claim that is either a list or a single string.
+// claimStrings returns the strings in a claim that is a list or a single string. Of an object, such as Zitadel's roles,
+// it returns the keys.
 func claimStrings(claim any) (list []string) {
 	switch claim := claim.(type) {
 	case string:
 		return []string{claim}
+	case map[string]any:
+		return slices.Sorted(maps.Keys(claim))
 	case []any:
 		for _, item := range claim {
 			if text, ok := item.(string); ok {

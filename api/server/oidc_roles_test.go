@@ -7,6 +7,17 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+func TestRolesClaimMayBeAnObject(t *testing.T) {
+	const claim = "urn:zitadel:iam:org:project:roles"
+	claims := map[string]any{claim: map[string]any{"sre": map[string]any{"1234": "example.org"}}}
+
+	role, _ := roleForGroups(map[string]string{"sre": "admin"}, claimStrings(findClaim(claims, claim)))
+
+	if role != saltpeter.RoleAdmin {
+		t.Errorf("role = %s, want admin", role)
+	}
+}
+
 func TestRoleForGroups(t *testing.T) {
 	roles := map[string]string{
 		"*": "viewer", "db": "operator:db", "web": "operator:web,cdn", "ops": "operator", "sre": "admin",
