@@ -60,6 +60,7 @@ func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		Sender:     sender,
 		Composer:   w.newMessageComposer(),
 		OutputOnly: c.outputOnly,
+		Concurrent: channel.Kind != saltpeter.ChannelAlertmanager, // its repeats must not overtake a message
 	}
 	if channel.Kind == saltpeter.ChannelAlertmanager {
 		// Alertmanager expects alerts to be sent repeatedly. These callbacks list the open and the resolved ones.
@@ -95,7 +96,10 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 		}
 		return out, nil
 	case saltpeter.ChannelAlertmanager:
-		return &notify.Alertmanager{Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel}, nil
+		return &notify.Alertmanager{
+			Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel, ClusterID: w.Cluster,
+			HasOlderNodes: func() bool { return !w.State.View().RulesActive(fsm.CodeRules10) },
+		}, nil
 	default: // saltpeter.ChannelWebhook; a since tag must keep newer kinds from this node (see CONTRIBUTING.md)
 		webhookURL := func() (string, error) {
 			if len(c.URLs) > 0 {

@@ -26,6 +26,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/sinks"
+	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
 // settingsPollInterval is how often the settings are checked for changed destinations.
@@ -107,6 +108,9 @@ func (w *EventForwarder) deliverEventsToDestination(
 	cancel()
 	if err := g.Wait(); err != nil {
 		w.Log.Error("event delivery can't start", "reader", name, "err", err)
+	}
+	if channel, ok := sink.(*notify.Channel); ok {
+		channel.Wait()
 	}
 }
 

@@ -200,6 +200,7 @@ func (w *EventForwarder) openDirectChannel(
 		return nil, reporter
 	}
 	channel := destination.(*notify.Channel)
+	channel.Concurrent = false // callers need to know when a message has arrived
 	channel.Composer.Name = func() string { return settings.ClusterName }
 	return channel, reporter
 }

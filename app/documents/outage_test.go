@@ -82,7 +82,7 @@ func (r *outageRig) serve(conn net.Conn) {
 	body, _ := io.ReadAll(req.Body)
 
 	status := http.StatusServiceUnavailable
-	if req.Host != "chat" || !r.isChatDown.Load() {
+	if req.Method == http.MethodPost && (req.Host != "chat" || !r.isChatDown.Load()) {
 		status = http.StatusOK
 		r.mu.Lock()
 		r.received[req.Host] = append(r.received[req.Host], string(body))
@@ -135,7 +135,7 @@ func TestOutageIsReportedOnceWithItsEnd(t *testing.T) {
 		r.pass(170*time.Second, false)
 		r.pass(time.Hour, true)
 
-		const labels = `{"alertname":"SaltpeterNodeHasNoLeader","name":"n"}`
+		const labels = `{"alertname":"SaltpeterNodeHasNoLeader","cluster":"c","cluster_id":"c","name":"n"}`
 		r.assertReceived("ops", noLeaderText, leaderAgainText)
 		r.assertReceived("am", labels, labels, labels, `"endsAt":"2000-01-01T00:02:51Z"`)
 		r.assertReceived("dba")

@@ -27,14 +27,20 @@ const (
 
 const maxAlertsPerRequest = 1000
 
-// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. Addresses, Client
-// and Authorize are required.
+// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. Addresses, Client,
+// Authorize and ClusterID are required. It is not safe for concurrent use.
 type Alertmanager struct {
 	Addresses []string // instances of one cluster; each receives every alert
 	Client    *http.Client
 	Authorize func(*http.Request) error
 	// KnownLabel adds the label "known" to the alert of a job that a user has marked.
 	KnownLabel bool
+	ClusterID  string
+	// HasOlderNodes reports whether the next leader may be of a version that doesn't know clusterIDKey. It may be nil.
+	HasOlderNodes func() bool
+
+	openedWith map[alertKey]clusterLabels // of the alerts that were open when Alertmanager listed them
+	listedFor  *clusterLabels             // the labels of new alerts at that time
 }
 
 // alertmanagerAlert is an alert in the format of the Alertmanager API.
@@ -77,9 +83,25 @@ var alertNames = map[saltpeter.AlertKind]string{
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
 // accepts them, because alerts are resent periodically. For a test message, every instance must accept.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
+	current := a.labelsOfNewAlerts(m.Cluster)
+	if (a.listedFor == nil || *a.listedFor != current) && a.readOpenAlerts(ctx, m.Cluster) {
+		a.listedFor = &current
+	}
+
 	var alerts []alertmanagerAlert
 	for i := range m.Changes {
-		alerts = append(alerts, a.alertsOf(m.Cluster, &m.Changes[i], time.Now())...)
+		c := &m.Changes[i]
+		cluster, wasOpen := a.openedWith[newAlertKey(alertNames[c.Kind], c.Job, c.Name, c.Since)]
+		if !wasOpen {
+			cluster = current
+		}
+		for _, alert := range a.alertsOf(cluster.name, c, time.Now()) {
+			alert.Annotations[clusterIDKey] = a.ClusterID
+			if cluster.id != "" {
+				alert.Labels[clusterIDKey] = cluster.id
+			}
+			alerts = append(alerts, alert)
+		}
 	}
 
 	errs := make([]error, len(a.Addresses))
@@ -96,15 +118,22 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	return errors.Join(errs...)
 }
 
+func alertsEndpoint(address string) string {
+	return strings.TrimSuffix(address, "/") + "/api/v2/alerts"
+}
+
 // postToInstance posts the alerts to one Alertmanager instance, and stops at the first error.
 func (a *Alertmanager) postToInstance(ctx context.Context, address string, alerts []alertmanagerAlert) error {
-	endpoint := strings.TrimSuffix(address, "/") + "/api/v2/alerts"
+	endpoint := alertsEndpoint(address)
 	for part := range slices.Chunk(a.omitNeedlessEnds(ctx, endpoint, alerts), maxAlertsPerRequest) {
 		body, err := encodeJSON(part)
 		if err != nil {
 			return err
 		}
-		if err := postJSON(ctx, a.Client, endpoint, body, a.Authorize); err != nil {
+		requestCtx, cancel := context.WithTimeout(ctx, sendTimeout)
+		err = postJSON(requestCtx, a.Client, endpoint, body, a.Authorize)
+		cancel()
+		if err != nil {
 			return err
 		}
 	}
@@ -140,6 +169,9 @@ func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now ti
 	}
 	if variant.news != 0 {
 		out.Labels["news"] = strconv.FormatUint(variant.news, 10)
+	}
+	if c.Kind == kindTest || c.Kind == kindRejected || c.Kind == kindStartDropped {
+		out.Labels["news"] = c.ID // nothing ends these alerts, so the previous one may still fire
 	}
 	if variant.known {
 		out.Labels["known"] = "true"

@@ -19,6 +19,9 @@ import (
 func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	var got []alertmanagerAlert
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			return
+		}
 		if err := json.NewDecoder(r.Body).Decode(&got); err != nil || r.URL.Path != "/api/v2/alerts" {
 			t.Errorf("request to %s, decode error %v, want JSON at /api/v2/alerts", r.URL.Path, err)
 		}

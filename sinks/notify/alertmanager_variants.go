@@ -75,7 +75,7 @@ func (a *Alertmanager) omitNeedlessEnds(
 	if !slices.ContainsFunc(alerts, func(alert alertmanagerAlert) bool { return alert.isSuperseded }) {
 		return alerts
 	}
-	firing, ok := a.listJobAlerts(ctx, endpoint)
+	firing, ok := a.listAlerts(ctx, endpoint, "alertname="+alertNames[saltpeter.AlertFailed])
 	if !ok {
 		return alerts
 	}
@@ -91,11 +91,15 @@ func (a *Alertmanager) omitNeedlessEnds(
 	})
 }
 
-// listJobAlerts returns the alerts about jobs that an instance has. The POST that follows reports any lasting error.
-func (a *Alertmanager) listJobAlerts(ctx context.Context, endpoint string) (alerts []alertmanagerAlert, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+// listAlerts returns an instance's alerts that match the filter. The POST that follows reports any lasting error.
+func (a *Alertmanager) listAlerts(ctx context.Context, endpoint, filter string) (alerts []alertmanagerAlert, ok bool) {
+	timeout := listTimeout
+	if deadline, isLimited := ctx.Deadline(); isLimited {
+		timeout = min(timeout, time.Until(deadline)/2) // leave time for that POST
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	query := url.Values{"filter": {"alertname=" + alertNames[saltpeter.AlertFailed]}}
+	query := url.Values{"filter": {filter}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"?"+query.Encode(), nil)
 	if err != nil || a.Authorize(req) != nil {
 		return nil, false

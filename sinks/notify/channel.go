@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -34,8 +35,8 @@ const (
 	// shows whether the problem is the receiver or the original message.
 	probeAfterFailures = 5
 	// outageGracePeriod is how long a message is retried unchanged while the receiver seems to be down. After that, the
-	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up all later
-	// ones.
+	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up the later
+	// ones about its job for a day.
 	outageGracePeriod = 15 * time.Minute
 )
 
@@ -72,12 +73,20 @@ type Channel struct {
 	// if the receiver needs alerts to be resent periodically, as Alertmanager does. Ended is called only once, after
 	// this node becomes the leader.
 	Active, Ended func() []sinks.Record
+	// Concurrent lets Bring return while a slow message is still being delivered. Sender must then be safe for
+	// concurrent use, Active must be nil, and the caller must keep calling Keep, and finally Wait.
+	Concurrent bool
 
 	nextRepeat time.Time
 	resolved   []sinks.Record // recently resolved alerts, which are still being resent
 	// expired is the last message that was dropped after a day, or nil if the receiver has accepted anything since.
 	expired *Message
 	problem string // why the receiver counts as failing between deliveries, or ""
+	// isReceiverBusy is true if the last attempt has failed in a way in which any message would.
+	isReceiverBusy atomic.Bool
+
+	deliveries []*backgroundDelivery // oldest first
+	waiting    [][]sinks.Record      // the messages that have not started, oldest first
 }
 
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
@@ -106,6 +115,9 @@ func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sin
 }
 
 func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+	if c.Concurrent {
+		return c.sendInBackground(ctx, events, reporter)
+	}
 	d := &messageDelivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
 	d.outageGraceEnd = time.Now().Add(outageGracePeriod)
 	d.restartAsOneMessage(events) // queues the first message
@@ -118,14 +130,23 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 //   - It sends a notice about an expired message. The channel counts as failing until the receiver accepts one.
 //
 // The returned status says when to call Keep again.
-func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
+func (c *Channel) Keep(ctx context.Context, reporter sinks.StatusReporter) sinks.WorkStatus {
+	c.advanceDeliveries(ctx, reporter)
 	email, _ := c.Sender.(*Email)
-	hasDeferredMail := email != nil && len(email.deferred) > 0
+	hasDeferredMail := email != nil && email.hasDeferredMail()
 	if c.Active == nil && c.expired == nil && !hasDeferredMail {
 		return c.status(0)
 	}
 	if wait := time.Until(c.nextRepeat); wait > 0 {
 		return c.status(wait)
+	}
+
+	if c.Concurrent {
+		if !slices.ContainsFunc(c.deliveries, func(d *backgroundDelivery) bool { return d.events == nil }) {
+			c.startDelivery(ctx, nil)
+		}
+		c.nextRepeat = time.Now().Add(repeatInterval)
+		return c.status(repeatInterval)
 	}
 
 	if hasDeferredMail {
@@ -153,10 +174,17 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 
 // status returns what the channel has pending. again is the delay until Keep has work, or 0.
 func (c *Channel) status(again time.Duration) sinks.WorkStatus {
-	status := sinks.WorkStatus{Again: again, Problem: c.problem}
+	status := sinks.WorkStatus{Again: again, Problem: cmp.Or(c.deliveryProblem(), c.problem)}
+	if len(c.deliveries) > 0 {
+		status.Again = collectInterval
+	}
+	pending := c.pendingEvents()
 	if email, ok := c.Sender.(*Email); ok {
-		status.Oldest = email.oldestDeferredEvent()
-		status.Problem = cmp.Or(c.problem, email.recipientProblem())
+		pending = append(pending, email.deferredEvents()...)
+		status.Problem = cmp.Or(status.Problem, email.recipientProblem())
+	}
+	if len(pending) > 0 {
+		status.Oldest = slices.Min(pending)
 	}
 	return status
 }

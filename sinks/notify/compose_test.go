@@ -66,7 +66,7 @@ func TestDroppedStartExpiresInAlertmanager(t *testing.T) {
 		alert := toAlertmanagerAlert("prod", &sender.messages[0].Changes[0], alertVariant{}, now)
 		wantLabels := map[string]string{
 			"alertname": "SaltpeterStartDropped", "cluster": "prod", "job_name": "back up", "group": "db",
-			"start": "backup_1",
+			"start": "backup_1", "news": sender.messages[0].ID,
 		}
 		if len(sender.messages) != 1 || !maps.Equal(alert.Labels, wantLabels) ||
 			alert.StartsAt != formatTimestamp(now.UnixMilli()) ||

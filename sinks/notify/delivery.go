@@ -69,11 +69,12 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		d.channel.isReceiverBusy.Store(requestedRetryDelay(err) > 0)
 		if err == nil {
 			d.handleSuccess()
 			continue
 		}
-		if retryNow := d.handleFailure(err); retryNow {
+		if retryNow := d.handleFailure(ctx, err); retryNow {
 			continue
 		}
 
@@ -111,7 +112,7 @@ func (d *messageDelivery) handleSuccess() {
 
 // handleFailure chooses what to send next, after an attempt has failed with err. It reports whether the next attempt
 // can be made immediately.
-func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
+func (d *messageDelivery) handleFailure(ctx context.Context, err error) (retryNow bool) {
 	switch {
 	case requestedRetryDelay(err) > 0:
 		// The receiver is busy, regardless of the message.
@@ -121,8 +122,8 @@ func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
 		d.recombineSplitMessages()
 		return false
 	case d.suggestsOutage(err) && time.Now().Before(d.outageGraceEnd):
-		// Wait for the receiver to come back, and keep the message as it is.
-		return false
+		// Wait for the receiver to come back, and shorten nothing. Now and then, check that it is really down.
+		return d.attempts%probeAfterFailures == 0 && d.sendEitherHalf(ctx)
 	case d.receiverWorks || isContentRejection(err):
 		// The message is at fault.
 		d.rejectionErr = err
@@ -138,6 +139,32 @@ func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
 	default:
 		return false
 	}
+}
+
+// sendEitherHalf tries to send half of the current message's jobs and alerts on their own, and else the other half. If
+// that works, it reports true, and the rest becomes the current message.
+func (d *messageDelivery) sendEitherHalf(ctx context.Context) bool {
+	events := d.parts[0]
+	isInFirstHalf := map[subject]bool{}
+	for i := range events {
+		key := subjectOfEvent(&events[i])
+		if _, isAssigned := isInFirstHalf[key]; !isAssigned {
+			isInFirstHalf[key] = len(isInFirstHalf)%2 == 0
+		}
+	}
+	if len(isInFirstHalf) < 2 {
+		return false
+	}
+
+	half, rest := partitionBySubject(events, isInFirstHalf)
+	for range 2 {
+		if m := d.channel.Composer.compose(half); m == nil || d.channel.Sender.Send(ctx, m) == nil {
+			d.setPendingMessages(slices.Replace(d.parts, 0, 1, rest))
+			return true
+		}
+		half, rest = rest, half
+	}
+	return false
 }
 
 // suggestsOutage reports whether err suggests that the receiver is temporarily down. If so, the message should be

@@ -6,6 +6,7 @@
 // leader resumes from the replicated cursor, so a message may be sent twice, but every [Change] keeps the same ID.
 // [Heartbeats] is a separate destination that calls a job's heartbeat URL after each success.
 //
-// The package starts no long-lived goroutines. Each channel has its own sinks.Reader, so a channel that hangs does not
-// delay the others. The output of jobs goes through a second reader and [Channel], so that it never delays an alert.
+// Each channel has its own sinks.Reader, so a channel that hangs does not delay the others. The output of jobs goes
+// through a second reader and [Channel], so that it never delays an alert. Only a channel with [Channel.Concurrent]
+// starts long-lived goroutines.
 package notify

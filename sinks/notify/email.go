@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wneessen/go-mail"
@@ -30,6 +31,8 @@ type Email struct {
 	// Log receives a warning if some recipients were rejected while others got the message. It may be nil.
 	Log *slog.Logger
 
+	retrying sync.Mutex // held by retryDeferred, which alone removes mails from deferred
+	mu       sync.Mutex // guards deferred and rejected, and is not held while sending
 	// deferred holds the mails that other recipients already have, and that the server has deferred, oldest first.
 	deferred map[string][]recipientMail // by address
 	// rejected holds the server's answer for each recipient whose last mail it rejected.
@@ -54,7 +57,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		if err != nil {
 			return err
 		}
-		if next := (recipientMail{address, msg, time.Now(), m.firstEvent}); len(e.deferred[address]) > 0 {
+		if next := (recipientMail{address, msg, time.Now(), m.firstEvent}); len(e.deferredMails(address)) > 0 {
 			held = append(held, next)
 		} else {
 			mails = append(mails, next)
@@ -76,6 +79,8 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		return err
 	}
 	e.logUndelivered(err)
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	for _, pending := range slices.Concat(mails, held) {
 		e.recordResult(pending)
 		if !pending.isDelivered() && !pending.isRejected() {
@@ -101,7 +106,7 @@ func (e *Email) sendMails(ctx context.Context, mails []recipientMail) (err error
 }
 
 func (e *Email) sendInOneSession(ctx context.Context, mails []recipientMail) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
+	ctx, cancel := context.WithCancel(ctx) // closes the connection
 	defer cancel()
 	client, err := e.newClient(ctx)
 	if err != nil {

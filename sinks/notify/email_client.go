@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/wneessen/go-mail"
 
@@ -16,6 +17,18 @@ import (
 
 // maxReplyBytes limits how much is read from the mail server on one connection.
 const maxReplyBytes = 1 << 20
+
+// replyTimeout is how long a mail server may take for each reply. RFC 5321, section 4.5.3.2, asks for ten minutes after
+// a message's content, and forbids one limit for the whole session.
+const replyTimeout = 10 * time.Minute
+
+// smtpConn starts replyTimeout anew with each command. The mail library does so only once for each message.
+type smtpConn struct{ net.Conn }
+
+func (c smtpConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(replyTimeout)) // if the connection is closed, Write says so
+	return c.Conn.Write(p)
+}
 
 // implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
 const implicitTLSPort = 465
@@ -40,7 +53,7 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	}
 	var client *mail.Client
 	options := []mail.Option{
-		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
+		mail.WithPort(port), mail.WithTimeout(replyTimeout), mail.WithTLSPolicy(policy),
 		mail.WithoutNoop(), // servers limit the commands that send no mail
 		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
 			// Use the outer ctx, which covers the whole session and not only the dial.
@@ -94,17 +107,18 @@ func greetingName(hostname, from string, local net.Addr) string {
 	return "[" + ip.String() + "]"
 }
 
-// dial opens a connection to the mail server, and closes it when ctx is done. This limits the whole session, whereas
-// the mail library's own deadlines only cover single steps.
+// dial opens a connection to the mail server, and closes it when ctx is done.
 func (e *Email) dial(ctx context.Context, network, address string, implicitTLS bool) (net.Conn, error) {
-	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	dialCtx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	raw, err := (&net.Dialer{}).DialContext(dialCtx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
 
 	// Limit the raw connection, not the TLS one. The library detects encryption by checking for the type *tls.Conn.
-	conn := bounded.LimitConn(raw, maxReplyBytes)
+	conn := bounded.LimitConn(smtpConn{raw}, maxReplyBytes)
 	if !implicitTLS || e.TLS == nil {
 		return conn, nil
 	}
@@ -114,7 +128,7 @@ func (e *Email) dial(ctx context.Context, network, address string, implicitTLS b
 		return nil, err
 	}
 	tlsConn := tls.Client(conn, config)
-	if err := tlsConn.HandshakeContext(ctx); err != nil {
+	if err := tlsConn.HandshakeContext(dialCtx); err != nil {
 		return nil, err
 	}
 	return tlsConn, nil

@@ -11,28 +11,42 @@ import (
 // own, so that they delay nobody else. The queue is only in memory, so the next leader resumes at its oldest event.
 // The other recipients then get those events twice.
 
-// maxDeferredMails limits the queue of one recipient. Beyond it, the oldest mail is dropped.
+// maxDeferredMails limits the queue of one recipient. Beyond it, retryDeferred drops the oldest mails.
 const maxDeferredMails = 100
 
+// deferMail adds a mail to its recipient's queue. The caller holds e.mu.
 func (e *Email) deferMail(m recipientMail) {
 	if e.deferred == nil {
 		e.deferred = map[string][]recipientMail{}
 	}
 	e.deferred[m.address] = append(e.deferred[m.address], m)
-	if len(e.deferred[m.address]) > maxDeferredMails {
-		e.removeOldestDeferred(m.address)
-	}
+}
+
+func (e *Email) deferredMails(address string) []recipientMail {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.deferred[address]
+}
+
+func (e *Email) hasDeferredMail() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.deferred) > 0
 }
 
 // retryDeferred sends each recipient's deferred mails in order, until the server defers one again. It gives up on mails
 // that are rejected or older than maxEventAge.
 func (e *Email) retryDeferred(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout) // new messages are waiting
-	defer cancel()
-	for address, queue := range e.deferred {
+	if !e.retrying.TryLock() {
+		return
+	}
+	defer e.retrying.Unlock()
+	for _, address := range e.To {
+		queue := e.deferredMails(address)
 		for i, m := range queue {
 			_ = e.sendMails(ctx, queue[i:i+1]) // m holds the result
-			if !m.isDelivered() && !m.isRejected() && time.Since(m.created) < maxEventAge {
+			mayWait := time.Since(m.created) < maxEventAge && len(queue)-i <= maxDeferredMails
+			if !m.isDelivered() && !m.isRejected() && mayWait {
 				break
 			}
 			e.removeOldestDeferred(address)
@@ -41,6 +55,8 @@ func (e *Email) retryDeferred(ctx context.Context) {
 }
 
 func (e *Email) removeOldestDeferred(address string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	queue := e.deferred[address]
 	e.recordResult(queue[0])
 	if !queue[0].isDelivered() {
@@ -52,7 +68,7 @@ func (e *Email) removeOldestDeferred(address string) {
 	}
 }
 
-// recordResult remembers whether the server has accepted or rejected a recipient's mail.
+// recordResult remembers whether the server has accepted or rejected a recipient's mail. The caller holds e.mu.
 func (e *Email) recordResult(m recipientMail) {
 	switch {
 	case m.isDelivered():
@@ -65,20 +81,22 @@ func (e *Email) recordResult(m recipientMail) {
 	}
 }
 
-// oldestDeferredEvent returns the sequence number of the oldest event that a recipient has yet to get, or 0.
-func (e *Email) oldestDeferredEvent() (oldest uint64) {
-	for _, queue := range e.deferred {
-		for _, m := range queue {
-			if oldest == 0 || (m.event != 0 && m.event < oldest) {
-				oldest = m.event
+// deferredEvents returns the sequence number of each deferred mail's oldest event.
+func (e *Email) deferredEvents() (seqs []uint64) {
+	for _, address := range e.To {
+		for _, m := range e.deferredMails(address) {
+			if m.event != 0 {
+				seqs = append(seqs, m.event)
 			}
 		}
 	}
-	return oldest
+	return seqs
 }
 
 // recipientProblem describes the first recipient that doesn't get its mails, or returns "" if all do.
 func (e *Email) recipientProblem() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	getsNoMail := func(address string) bool { return len(e.deferred[address])+len(e.rejected[address]) > 0 }
 	i := slices.IndexFunc(e.To, getsNoMail)
 	switch {

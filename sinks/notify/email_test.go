@@ -375,10 +375,10 @@ func TestDeferredMailsAreLimitedInNumberAndAge(t *testing.T) {
 	c, _ := newChannelWithFullMailbox(t)
 	e := c.Sender.(*Email)
 
-	for range maxDeferredMails + 1 {
+	for range maxDeferredMails + 2 {
 		mustSendAlert(t, c, false)
 	}
-	e.deferred["full@example.org"][0].created = time.Now().Add(-maxEventAge)
+	e.deferred["full@example.org"][2].created = time.Now().Add(-maxEventAge)
 	e.retryDeferred(t.Context())
 
 	if got := len(e.deferred["full@example.org"]); got != maxDeferredMails-1 {

@@ -25,7 +25,10 @@ import (
 // are removed from any text that it quotes.
 
 const (
-	sendTimeout      = 30 * time.Second
+	// sendTimeout limits connecting to a mail server, and a request to Alertmanager, which is harmless to repeat.
+	sendTimeout = 30 * time.Second
+	// webhookTimeout is longer, because a slow receiver may act on a request that has timed out, and on each repeat.
+	webhookTimeout   = 2 * time.Minute
 	maxResponseBytes = 4 << 10
 )
 
@@ -36,8 +39,6 @@ var errInvalidAddress = errors.New("invalid URL")
 func postJSON(
 	ctx context.Context, client *http.Client, address string, body []byte, prepareRequest func(*http.Request) error,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
-	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil || req.URL.Host == "" {
 		return errInvalidAddress
@@ -53,6 +54,9 @@ func postJSON(
 func doRequest(client *http.Client, req *http.Request) error {
 	req.Header.Set("User-Agent", "saltpeter")
 	resp, err := client.Do(req)
+	if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Op == "dial" { // any message would fail
+		return &RejectionError{Err: redactTransportError(req, err), Wait: minRetryDelay}
+	}
 	if err != nil {
 		return redactTransportError(req, err)
 	}
@@ -157,20 +161,25 @@ func retryDelayInResponse(resp *http.Response) time.Duration {
 //   - Healthchecks: "OK (not found)"
 //   - Slack and Uptime Kuma: {"ok": false, …}
 //   - DingTalk and WeCom: {"errcode": 310000, …}
+//   - Lark: {"code": 19024, …}
 func rejectionReasonInBody(body []byte, excerpt string) string {
 	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
 		return strings.TrimSuffix(reason, ")")
 	}
 
 	var status struct {
-		OK   *bool `json:"ok"`
-		Code int   `json:"errcode"`
+		OK       *bool `json:"ok"`
+		Code     int   `json:"errcode"`
+		LarkCode any   `json:"code"`
 	}
 	if json.Unmarshal(body, &status) != nil {
 		return ""
 	}
 	isNotOK := status.OK != nil && !*status.OK
-	if isNotOK || status.Code != 0 {
+	// Other services report success under the same key, with codes such as 1, 200, 10000 and 20000.
+	code, _ := status.LarkCode.(float64)
+	isLarkError := code == 9499 || (code > 10000 && code < 20000)
+	if isNotOK || status.Code != 0 || isLarkError {
 		return excerpt
 	}
 	return ""

@@ -34,3 +34,26 @@ func TestTeamsFailureWithStatus200(t *testing.T) {
 		})
 	}
 }
+
+func TestLarkRefusalWithStatus200(t *testing.T) {
+	tests := []struct {
+		body    string
+		wantErr bool
+	}{
+		{`{"code": 19024, "msg": "Key Words Not Found"}`, true},
+		{`{"code": 0, "msg": "success"}`, false},
+		{`{"code": 200, "message": "success"}`, false},
+		{`{"code": "invalid", "ok": false}`, true},
+	}
+	for _, test := range tests {
+		t.Run(test.body, func(t *testing.T) {
+			req := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://lark.example/hook", nil)
+
+			err := checkResponse(req, &http.Response{StatusCode: http.StatusOK}, []byte(test.body))
+
+			if (err != nil) != test.wantErr {
+				t.Errorf("err = %v, want an error: %t", err, test.wantErr)
+			}
+		})
+	}
+}

@@ -29,6 +29,8 @@ func (w *Webhook) Send(ctx context.Context, m *Message) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, webhookTimeout)
+	defer cancel()
 	return postJSON(ctx, w.Client, address, body, func(r *http.Request) error {
 		r.Header.Set("Idempotency-Key", m.ID)
 		return w.Authorize(r)

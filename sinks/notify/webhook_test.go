@@ -130,13 +130,13 @@ func (hangingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, r.Context().Err()
 }
 
-// A request that hangs is canceled after 30 seconds and retried.
+// A request that hangs is canceled after webhookTimeout and retried.
 func TestWebhookRetriesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestWebhook("https://hook.example/hunter2")
 		w.Client.Transport = hangingTransport{}
 		var problems []string
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
 		channel := &Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}
 		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }}
