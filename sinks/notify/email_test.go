@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/emersion/go-sasl"
@@ -29,7 +30,8 @@ type smtpBackend struct {
 	received       map[string][]string // message texts, by recipient
 	recipientErrs  map[string]error
 	user           string
-	authMechanisms []string // offered to clients; only PLAIN and LOGIN work
+	authMechanisms []string          // offered to clients; only PLAIN and LOGIN work
+	scan           func(text string) // if set, it is called before a message is accepted
 }
 
 func (b *smtpBackend) NewSession(conn *smtp.Conn) (smtp.Session, error) {
@@ -101,6 +103,9 @@ func (s *smtpSession) Rcpt(to string, _ *smtp.RcptOptions) error {
 
 func (s *smtpSession) Data(r io.Reader) error {
 	text, err := io.ReadAll(r)
+	if s.backend.scan != nil {
+		s.backend.scan(string(text))
+	}
 	s.backend.mu.Lock()
 	defer s.backend.mu.Unlock()
 	if strings.Contains(string(text), "EICAR") {
@@ -384,6 +389,56 @@ func TestDeferredMailsAreLimitedInNumberAndAge(t *testing.T) {
 	if got := len(e.deferred["full@example.org"]); got != maxDeferredMails-1 {
 		t.Errorf("%d mails wait, want %d", got, maxDeferredMails-1)
 	}
+}
+
+func TestSlowMailHoldsUpNoMailAboutAnotherJob(t *testing.T) {
+	t.Parallel() // it waits for maxHoldUp
+	scanned := make(chan struct{})
+	backend := &smtpBackend{received: map[string][]string{}, scan: func(text string) {
+		if strings.Contains(text, "job-0") {
+			<-scanned
+		}
+	}}
+	address, _ := startSMTPServer(t, backend)
+	e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}}
+	c := &Channel{Sender: e, Composer: newTestComposer("x"), Concurrent: true}
+	events := failureEvents(2)
+
+	mustDeliver(t, c, events[:1])
+	mustDeliver(t, c, events[1:])
+	close(scanned)
+	c.Wait()
+
+	if got := backend.received["ops@example.org"]; len(got) != 2 {
+		t.Errorf("received %q, want each mail once", got)
+	}
+}
+
+func TestMailServerHasTenMinutesForEachReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer server.Close()
+		go func() {
+			for line := make([]byte, 10); ; time.Sleep(9 * time.Minute) {
+				if n, err := server.Read(line); err != nil || string(line[:n]) == "QUIT" {
+					return
+				}
+			}
+		}()
+		conn := smtpConn{client}
+
+		for _, command := range []string{"MAIL", "RCPT", "QUIT"} {
+			if _, err := io.WriteString(conn, command); err != nil {
+				t.Fatalf("%s: %v", command, err)
+			}
+		}
+		start := time.Now()
+		_, err := conn.Read(make([]byte, 1))
+
+		if waited := time.Since(start); err == nil || waited < time.Minute || waited > 10*time.Minute {
+			t.Errorf("Read = %v after %s, want a timeout ten minutes after the last command", err, waited)
+		}
+	})
 }
 
 func TestGreetingName(t *testing.T) {
