@@ -225,7 +225,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 		"an unknown certificate": func(e *Email) { e.TLS = &tls.Config{MinVersion: tls.VersionTLS12} },
 		"no TLS for a login":     func(e *Email) { e.TLS = nil },
 	} {
-		bad := *e
+		bad := Email{Server: e.Server, From: e.From, To: e.To, User: e.User, Password: e.Password, TLS: e.TLS}
 		misconfigure(&bad)
 		if err := bad.Send(t.Context(), m); err == nil ||
 			strings.Contains(err.Error(), "ca_file") != (name == "an unknown certificate") {
