@@ -338,6 +338,7 @@ func (s *state) carryOverClusterData(old *state) {
 
 	// Keep the rules that the cluster has activated, its alerts and its disk limit.
 	s.raiseHighestCommandCode(old.HighestCode)
+	s.Rules10Millis = cmp.Or(old.Rules10Millis, s.Rules10Millis)
 	s.AlertEvents = old.AlertEvents
 	s.ClusterAlerts = old.ClusterAlerts
 	s.UnreachedGateways = old.UnreachedGateways

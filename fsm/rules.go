@@ -1,5 +1,7 @@
 package fsm
 
+import "cmp"
+
 // The state machine's rules determine what it accepts, computes and writes. All nodes must apply each entry under the
 // same rules, even while they run different versions. Each new set of rules is therefore activated by its own command,
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
@@ -135,8 +137,12 @@ func (c *Rules7) apply(a *applier) any {
 
 func (*Rules10) apply(a *applier) any {
 	a.wakeAllWaitingRuns() // runs that keep their order reserve fewer slots from now on
+	a.s.Rules10Millis = cmp.Or(a.s.Rules10Millis, a.env.Millis)
 	return Done{}
 }
+
+// Rules10Millis returns when the cluster activated Rules10, or 0. Alerts from before keep their labels in Alertmanager.
+func (v *View) Rules10Millis() int64 { return v.s.Rules10Millis }
 
 // rulesActive reports whether the cluster has activated the given version of the state machine's rules, such as
 // CodeRules3. A check for one change in Rules1 to Rules6 passes that change's name from rules_early.go.

@@ -514,6 +514,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.Downtimes = []*downtime{{}}
 	h.store.state.LastLossMillis = 1
 	h.store.state.RestoredRevision = 1
+	h.store.state.Rules10Millis = 1
 	h.store.state.nodes.Set("n2", NodeRecord{ID: "n2", Host: "h"})
 	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
 

@@ -123,6 +123,8 @@ type clusterMetadata struct {
 	// Origin and HistoryID are described at [View.Lineage]. They are zero until a restore or recovery under Rules9.
 	Origin    string `cbor:"41,keyasint,omitempty"`
 	HistoryID uint16 `cbor:"42,keyasint,omitempty"`
+	// Rules10Millis is when the cluster activated Rules10, or 0.
+	Rules10Millis int64 `cbor:"46,keyasint,omitempty"`
 	// Voters and ShrunkMillis are described at [View.Voters].
 	Voters       int   `cbor:"43,keyasint,omitempty"`
 	ShrunkMillis int64 `cbor:"44,keyasint,omitempty"`

@@ -98,7 +98,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 	case saltpeter.ChannelAlertmanager:
 		return &notify.Alertmanager{
 			Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel, ClusterID: w.Cluster,
-			HasOlderNodes: func() bool { return !w.State.View().RulesActive(fsm.CodeRules10) },
+			UpgradedAt: func() int64 { return w.State.View().Rules10Millis() },
 		}, nil
 	default: // saltpeter.ChannelWebhook; a since tag must keep newer kinds from this node (see CONTRIBUTING.md)
 		webhookURL := func() (string, error) {

@@ -135,7 +135,7 @@ func TestOutageIsReportedOnceWithItsEnd(t *testing.T) {
 		r.pass(170*time.Second, false)
 		r.pass(time.Hour, true)
 
-		const labels = `{"alertname":"SaltpeterNodeHasNoLeader","cluster":"c","cluster_id":"c","name":"n"}`
+		const labels = `{"alertname":"SaltpeterNodeHasNoLeader","name":"n"}`
 		r.assertReceived("ops", noLeaderText, leaderAgainText)
 		r.assertReceived("am", labels, labels, labels, `"endsAt":"2000-01-01T00:02:51Z"`)
 		r.assertReceived("dba")

@@ -3,7 +3,7 @@
 route:
   receiver: pager
   # A pager opens one incident for each group. With "news", each further problem of a failing job has its own.
-  group_by: [cluster, cluster_id, alertname, job_name, name, news]
+  group_by: [cluster, alertname, job_name, name, news]
   group_wait: 30s
   group_interval: 1m
   repeat_interval: 12h
@@ -12,7 +12,7 @@ route:
     - matchers: ['alertname =~ "SaltpeterNoLeader|SaltpeterNodeHasNoLeader"']
       group_by: [cluster]
     - matchers: ['alertname =~ "SaltpeterNodeDoesNotAnswer|SaltpeterNodeStopped"']
-      group_by: [cluster, cluster_id, name]
+      group_by: [cluster, name]
     # Whatever has cost the reserve has an alert of its own. A removed node has SaltpeterTooFewVoters.
     - matchers: ['alertname = SaltpeterCannotLoseANode']
       receiver: nobody

@@ -186,7 +186,7 @@ func (w *world) liftWindow(*jobHistory) {
 
 func (w *world) lift(lifted *window) {
 	stored := lifted.stored()
-	w.apply(&fsm.LiftWindow{Scope: stored.Scope, Name: stored.Name, Pause: stored.Pause}, func(any) {
+	w.apply(&fsm.LiftWindow{Scope: stored.Scope, Name: stored.Name, Pause: stored.Pause, Force: true}, func(any) {
 		w.endWindowsLike(lifted)
 		w.note("", "* the operator lifts %+v", *lifted)
 	})

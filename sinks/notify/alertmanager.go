@@ -27,8 +27,8 @@ const (
 
 const maxAlertsPerRequest = 1000
 
-// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. Addresses, Client,
-// Authorize and ClusterID are required. It is not safe for concurrent use.
+// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. Addresses, Client
+// and Authorize are required. It is not safe for concurrent use.
 type Alertmanager struct {
 	Addresses []string // instances of one cluster; each receives every alert
 	Client    *http.Client
@@ -36,11 +36,10 @@ type Alertmanager struct {
 	// KnownLabel adds the label "known" to the alert of a job that a user has marked.
 	KnownLabel bool
 	ClusterID  string
-	// HasOlderNodes reports whether the next leader may be of a version that doesn't know clusterIDKey. It may be nil.
-	HasOlderNodes func() bool
+	// UpgradedAt returns since when every node sends ClusterID, in Unix milliseconds, or 0 until then. It may be nil.
+	UpgradedAt func() int64
 
-	openedWith map[alertKey]clusterLabels // of the alerts that were open when Alertmanager listed them
-	listedFor  *clusterLabels             // the labels of new alerts at that time
+	open map[alertKey][]openAlert // as Alertmanager last listed them
 }
 
 // alertmanagerAlert is an alert in the format of the Alertmanager API.
@@ -83,24 +82,14 @@ var alertNames = map[saltpeter.AlertKind]string{
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
 // accepts them, because alerts are resent periodically. For a test message, every instance must accept.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
-	current := a.labelsOfNewAlerts(m.Cluster)
-	if (a.listedFor == nil || *a.listedFor != current) && a.readOpenAlerts(ctx, m.Cluster) {
-		a.listedFor = &current
-	}
-
+	a.readOpenAlerts(ctx)
 	var alerts []alertmanagerAlert
 	for i := range m.Changes {
-		c := &m.Changes[i]
-		cluster, wasOpen := a.openedWith[newAlertKey(alertNames[c.Kind], c.Job, c.Name, c.Since)]
-		if !wasOpen {
-			cluster = current
-		}
-		for _, alert := range a.alertsOf(cluster.name, c, time.Now()) {
-			alert.Annotations[clusterIDKey] = a.ClusterID
-			if cluster.id != "" {
-				alert.Labels[clusterIDKey] = cluster.id
+		for _, cluster := range a.clusterLabelsOf(&m.Changes[i], m.Cluster) {
+			for _, alert := range a.alertsOf(cluster, &m.Changes[i], time.Now()) {
+				alert.Annotations[clusterIDKey] = a.ClusterID
+				alerts = append(alerts, alert)
 			}
-			alerts = append(alerts, alert)
 		}
 	}
 

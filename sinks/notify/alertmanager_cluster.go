@@ -3,66 +3,73 @@ package notify
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 	"sync"
 	"time"
-
-	"github.com/syscollective/saltpeter"
 )
 
-// Alertmanager knows an alert only by its labels. So the labels say which cluster it is from, and an open alert keeps
-// them when the cluster is renamed or upgraded. The replicated state doesn't record them, so they are read back from
-// Alertmanager.
+// Alertmanager knows an alert only by its labels. So the label "cluster" differs between clusters, and an open alert
+// keeps it when the cluster is renamed. The replicated state doesn't record it, so it is read back from Alertmanager.
 
-// clusterIDKey is the name of the label, and of the annotation, that holds the cluster's ID. Every alert has the
-// annotation, also one that an older version has opened without the label.
+// clusterIDKey is the annotation that holds the ID of the cluster that last sent an alert.
 const clusterIDKey = "cluster_id"
 
-// clusterLabels holds the values of the labels "cluster" and clusterIDKey.
-type clusterLabels struct{ name, id string }
-
 // alertKey identifies an alert, and its copies, within one cluster.
-type alertKey struct{ alertname, job, name, since string }
+type alertKey struct{ alertname, job, name string }
 
-func newAlertKey(alertname, job, name, since string) alertKey {
-	start, _ := time.Parse(time.RFC3339, since) // Alertmanager has its own format
-	if alertname == alertNames[saltpeter.AlertStopped] {
-		start = time.Time{} // its end doesn't know when it began
+// openAlert holds the label "cluster" and the annotation clusterIDKey of an alert in Alertmanager.
+type openAlert struct{ label, clusterID string }
+
+// clusterLabelsOf returns the label "cluster" for the alert of c. There are several only if Alertmanager has the alert
+// several times. name is the cluster's name, and may be empty.
+func (a *Alertmanager) clusterLabelsOf(c *Change, name string) (labels []string) {
+	since, _ := time.Parse(time.RFC3339, c.Since)
+	var upgraded int64
+	if a.UpgradedAt != nil {
+		upgraded = a.UpgradedAt()
 	}
-	return alertKey{alertname, job, name, formatTimestamp(start.UnixMilli())}
+	label := cmp.Or(name, a.ClusterID)
+	if upgraded == 0 || since.UnixMilli() <= upgraded {
+		label = name // an older version may have sent it
+	}
+
+	isTaken := false
+	for _, open := range a.open[alertKey{alertNames[c.Kind], c.Job, c.Name}] {
+		if open.clusterID == a.ClusterID && !slices.Contains(labels, open.label) {
+			labels = append(labels, open.label)
+		}
+		isTaken = isTaken || (open.label == label && open.clusterID != "")
+	}
+	switch {
+	case len(labels) > 0:
+		return labels
+	case isTaken && upgraded != 0:
+		return []string{strings.TrimSpace(label + " " + a.ClusterID)}
+	default:
+		return []string{label}
+	}
 }
 
-// labelsOfNewAlerts returns the labels for the cluster with the given name, which may be empty.
-func (a *Alertmanager) labelsOfNewAlerts(name string) clusterLabels {
-	if a.HasOlderNodes != nil && a.HasOlderNodes() {
-		return clusterLabels{name: name}
-	}
-	return clusterLabels{cmp.Or(name, a.ClusterID), a.ClusterID}
-}
-
-// readOpenAlerts adds the cluster's open alerts to a.openedWith, and reports whether any instance has listed its
-// alerts. name is the cluster's current name.
-func (a *Alertmanager) readOpenAlerts(ctx context.Context, name string) (ok bool) {
-	if a.openedWith == nil {
-		a.openedWith = map[alertKey]clusterLabels{}
-	}
+// readOpenAlerts updates a.open, unless no instance lists its alerts.
+func (a *Alertmanager) readOpenAlerts(ctx context.Context) {
+	open := map[alertKey][]openAlert{}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for _, address := range a.Addresses {
 		group.Go(func() {
 			alerts, isListed := a.listAlerts(ctx, alertsEndpoint(address), `alertname=~"Saltpeter.*"`)
+			if !isListed {
+				return
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			ok = ok || isListed
+			a.open = open
 			for _, alert := range alerts {
-				labels := alert.Labels
-				owner := alert.Annotations[clusterIDKey]
-				if owner == a.ClusterID || (owner == "" && labels["cluster"] == name) {
-					key := newAlertKey(labels["alertname"], labels["job_name"], labels["name"], alert.StartsAt)
-					a.openedWith[key] = clusterLabels{labels["cluster"], labels[clusterIDKey]}
-				}
+				key := alertKey{alert.Labels["alertname"], alert.Labels["job_name"], alert.Labels["name"]}
+				open[key] = append(open[key], openAlert{alert.Labels["cluster"], alert.Annotations[clusterIDKey]})
 			}
 		})
 	}
 	group.Wait()
-	return ok
 }

@@ -58,7 +58,8 @@ func (f *fakeAlertmanager) newLeader(clusterID string) *Alertmanager {
 	client := f.server.Client()
 	return &Alertmanager{
 		Addresses: []string{f.server.URL}, Client: client, ClusterID: clusterID,
-		Authorize: func(*http.Request) error { return nil },
+		UpgradedAt: func() int64 { return 1 },
+		Authorize:  func(*http.Request) error { return nil },
 	}
 }
 
@@ -99,6 +100,22 @@ func TestClustersWithSameNameHaveTheirOwnAlerts(t *testing.T) {
 	}
 }
 
+func TestClustersThatFailAtSameMomentAreSeparatedByNextRepeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeAlertmanager(t)
+		failure, recovery := failureAndRecovery()
+		one, two := f.newLeader("one"), f.newLeader("two")
+		f.send(one, "prod", failure)
+		clear(f.firing) // so the second cluster doesn't see the first one's alert, and takes its place
+		f.send(two, "prod", failure)
+
+		f.send(one, "prod", failure)
+		f.send(two, "prod", recovery)
+
+		f.assert(3, 1)
+	})
+}
+
 func TestOpenAlertKeepsItsLabelsAfterRename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeAlertmanager(t)
@@ -122,7 +139,10 @@ func TestOpenAlertKeepsItsLabelsAfterUpgrade(t *testing.T) {
 				change := newTestComposer("").changeFromEvent(&failure, false)
 				f.put(toAlertmanagerAlert(name, &change, alertVariant{}, time.Now()))
 
-				f.send(f.newLeader("one"), name, failure)
+				leader := f.newLeader("one")
+				leader.UpgradedAt = func() int64 { return failure.Since + 1000 }
+
+				f.send(leader, name, failure)
 				f.send(f.newLeader("one"), "renamed", recovery)
 
 				f.assert(1, 0)
@@ -137,7 +157,7 @@ func TestOlderLeaderContinuesAlertDuringUpgrade(t *testing.T) {
 		failure, _ := failureAndRecovery()
 		change := newTestComposer("").changeFromEvent(&failure, false)
 		leader := f.newLeader("one")
-		leader.HasOlderNodes = func() bool { return true }
+		leader.UpgradedAt = func() int64 { return 0 }
 
 		f.send(leader, "", failure)
 		f.put(toAlertmanagerAlert("", &change, alertVariant{}, time.Now()))

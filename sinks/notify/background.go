@@ -91,6 +91,7 @@ func (c *Channel) advanceDeliveries(ctx context.Context, reporter sinks.StatusRe
 		}
 		c.expired = d.channel.expired
 		c.problem = d.channel.problem
+		c.hasEndedDelivery = true
 		return ctx.Err() == nil
 	})
 
@@ -145,12 +146,19 @@ func (c *Channel) Wait() {
 	}
 }
 
-// deliveryProblem returns the last error of the oldest delivery that has one, or "".
+// deliveryProblem describes the oldest delivery that has failed or hangs, or returns "".
 func (c *Channel) deliveryProblem() string {
+	patience := maxHoldUp // until a delivery has ended, nothing shows that an earlier leader's problem is over
+	if c.hasEndedDelivery {
+		patience = sendTimeout
+	}
 	for _, d := range c.deliveries {
 		if problem := d.problem.Load(); problem != nil {
 			return *problem
 		}
+	}
+	if len(c.deliveries) > 0 && time.Since(c.deliveries[0].started) >= patience {
+		return "the receiver has not answered yet"
 	}
 	return ""
 }

@@ -204,3 +204,20 @@ func TestOutageLosesNothingAndKeepsOrderOfEachJob(t *testing.T) {
 		}
 	})
 }
+
+func TestHangingReceiverIsProblemUntilItAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startWebhookRig(t, func(ctx context.Context, _ string) int {
+			sleep.For(ctx, 90*time.Second)
+			return http.StatusOK
+		})
+
+		r.add(time.Minute, "+backup")
+		whileHanging := r.Mark("").Problem
+		time.Sleep(5 * time.Minute)
+
+		if afterward := r.Mark("").Problem; whileHanging == "" || afterward != "" {
+			t.Errorf("problem = %q, then %q, want one that ends", whileHanging, afterward)
+		}
+	})
+}

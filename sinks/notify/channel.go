@@ -85,8 +85,9 @@ type Channel struct {
 	// isReceiverBusy is true if the last attempt has failed in a way in which any message would.
 	isReceiverBusy atomic.Bool
 
-	deliveries []*backgroundDelivery // oldest first
-	waiting    [][]sinks.Record      // the messages that have not started, oldest first
+	deliveries       []*backgroundDelivery // oldest first
+	hasEndedDelivery bool
+	waiting          [][]sinks.Record // the messages that have not started, oldest first
 }
 
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.

@@ -28,6 +28,8 @@ const (
 	postponedRetryInterval = 30 * time.Second
 	// retryBatchSize is how many postponed documents are sent again at a time.
 	retryBatchSize = 100
+	// maxFailedRetries is the number of failed requests after which a retry no longer splits its batches.
+	maxFailedRetries = 10
 )
 
 // backlog holds the postponed documents of one day's index.
@@ -121,7 +123,7 @@ func (w *Writer) retryBacklog(ctx context.Context, index string, reporter sinks.
 	b.ranges = nil // the documents that fail again return through postponeOrDrop
 	defer func() {
 		b.ranges = append(b.ranges, remaining...)
-		w.retrying = nil
+		w.retrying, w.failedRetries = nil, 0
 	}()
 
 	for len(remaining) > 0 {

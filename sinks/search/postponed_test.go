@@ -205,3 +205,22 @@ func TestDocumentBeyondMemoryLimitOfServerIsShortened(t *testing.T) {
 		})
 	}
 }
+
+func TestRetriesOfManyBlockedDocumentsDelayNoNewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeServer{docs: map[string]string{}}
+		wall := &firewall{server: f}
+		r := newWriterRig(t, wall)
+		for range 50 {
+			wall.refusals = 0 // it never gives in
+			r.deliver("odd", "db1")
+		}
+
+		began := time.Now()
+		r.deliver("db2")
+
+		if took := time.Since(began); took > 35*time.Second || len(f.docs) != 51 {
+			t.Errorf("a round took %s and %d documents are stored, want 30s and 51", took, len(f.docs))
+		}
+	})
+}

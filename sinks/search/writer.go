@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"time"
 
@@ -41,6 +42,7 @@ type Writer struct {
 
 	backlogs      map[string]*backlog   // by index name
 	retrying      map[uint64]eventRange // the range of each postponed event that is being sent again
+	failedRetries int                   // see maxFailedRetries
 	lastRetry     time.Time
 	storedCount   int // number of documents that the server has confirmed
 	storedByIndex map[string]int
@@ -123,16 +125,22 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 		}
 
 		reporter.Problem(err.Error())
-		if err := w.backOff(ctx); err != nil {
+		opErr, ok := errors.AsType[*net.OpError](err)
+		isDown := ok && opErr.Op == "dial"
+		if w.retrying != nil && !isDown {
+			w.failedRetries++ // new documents are waiting, so don't pause
+		} else if err := w.backOff(ctx); err != nil {
 			return err
 		}
 		// Once connected, a single document can make the whole request fail, as with a firewall that reads it.
-		switch opErr, ok := errors.AsType[*net.OpError](err); {
-		case ok && opErr.Op == "dial":
-		case len(batch) > 1:
+		switch {
+		case isDown:
+		case len(batch) > 1 && w.failedRetries < maxFailedRetries:
 			return w.sendHalves(ctx, batch, reporter)
 		default:
-			w.postponeOrDrop(batch[0], outcomeRetry, err.Error(), reporter)
+			for _, item := range batch {
+				w.postponeOrDrop(item, outcomeRetry, err.Error(), reporter)
+			}
 			return nil
 		}
 	}
@@ -140,11 +148,14 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 }
 
 func (w *Writer) sendHalves(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
-	half := len(batch) / 2
-	if err := w.sendWithRetries(ctx, batch[:half], reporter); err != nil {
+	first, second := batch[:len(batch)/2], batch[len(batch)/2:]
+	if w.retrying != nil && rand.N(2) == 0 {
+		first, second = second, first // maxFailedRetries must not always leave out the same documents
+	}
+	if err := w.sendWithRetries(ctx, first, reporter); err != nil {
 		return err
 	}
-	return w.sendWithRetries(ctx, batch[half:], reporter)
+	return w.sendWithRetries(ctx, second, reporter)
 }
 
 // createMissingIndices creates the indices that the batch needs. If that fails for an index, a later call tries again.
