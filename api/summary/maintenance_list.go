@@ -58,12 +58,16 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 }
 
 // windowsToList returns up to maxWindowDetails maintenance windows and pauses, in display order.
-func (s *Summarizer) windowsToList() []saltpeter.Window {
-	hasEnded := func(w saltpeter.Window) bool { return w.End() != 0 && w.End() <= s.Now.UnixMilli() }
+func (s *Summarizer) windowsToList() (windows []saltpeter.Window) {
+	hasEnded := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() <= s.Now.UnixMilli() }
 
 	// Sort the ended windows last, so that they are the first to be omitted if there are too many.
-	windows := s.View.Windows()
-	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int {
+	all := s.View.Windows()
+	sorted := make([]*saltpeter.Window, len(all)) // pointers are much faster to sort
+	for i := range all {
+		sorted[i] = &all[i]
+	}
+	slices.SortStableFunc(sorted, func(a, b *saltpeter.Window) int {
 		switch {
 		case hasEnded(a) == hasEnded(b):
 			return cmp.Compare(b.FromMillis, a.FromMillis)
@@ -73,7 +77,10 @@ func (s *Summarizer) windowsToList() []saltpeter.Window {
 			return -1
 		}
 	})
-	return firstN(windows, maxWindowDetails)
+	for _, w := range firstN(sorted, maxWindowDetails) {
+		windows = append(windows, *w)
+	}
+	return windows
 }
 
 // coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers.

@@ -28,18 +28,20 @@ type maintenanceWindowKey struct {
 
 func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
 	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[maintenanceWindowKey][]*saltpeter.Window{}}
-	for _, w := range v.Windows() {
+	windows := v.Windows()
+	for i := range windows {
+		w := &windows[i]
 		if w.End() != 0 && w.End() <= x.nowMillis {
 			continue
 		}
 		if w.Scope == saltpeter.ScopeMachine {
-			x.machineWindows = append(x.machineWindows, &w)
+			x.machineWindows = append(x.machineWindows, w)
 		}
 		if w.Pattern {
-			x.patterns = append(x.patterns, &w)
+			x.patterns = append(x.patterns, w)
 		} else {
 			key := maintenanceWindowKey{w.Scope, w.Name}
-			x.exact[key] = append(x.exact[key], &w)
+			x.exact[key] = append(x.exact[key], w)
 		}
 	}
 	return x
