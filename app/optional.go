@@ -1,7 +1,6 @@
 package app
 
 import (
-	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
@@ -17,5 +16,4 @@ var (
 	_ cluster.SnapshotSizer      = (*fsm.Store)(nil)
 	_ scheduler.RunLister        = (*fsm.View)(nil)
 	_ optional.DepartureRecorder = (*commit.Leadership)(nil)
-	_ server.ExpiringMarker      = apiBackend{}
 )

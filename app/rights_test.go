@@ -90,6 +90,7 @@ var expectedRights = slices.Concat(
 		{weakest: operatorOfAnyGroup, route: "POST /ui/notifications", body: "channel=x", refusal: 404},
 
 		{weakest: operatorOfJob, route: "PUT /api/v1/jobs/{job}/known", body: `{"remark": "x"}`},
+		{weakest: operatorOfJob, route: "PUT /api/v1/jobs/{job}/known", body: `{"for": "7d"}`},
 		{weakest: operatorOfJob, route: "DELETE /api/v1/jobs/{job}/known"},
 		{weakest: operatorOfJob, route: "POST /ui/jobs/{job}/known", body: "remark=x"},
 		{weakest: operatorOfJob, route: "POST /ui/failing/known", body: "job=j&remark=x"},

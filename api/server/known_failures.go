@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -12,12 +11,6 @@ import (
 
 // A user can mark a failing job as a known failure, to show that someone is aware of the problem. The mark covers the
 // problems that are open when it is set, each until it ends.
-
-// ExpiringMarker is implemented by a [Node] that can set marks that expire.
-type ExpiringMarker interface {
-	// MarkKnownFor is like [Node.MarkKnown], but the mark lasts at most for the given duration.
-	MarkKnownFor(ctx context.Context, by saltpeter.Actor, job, remark string, duration time.Duration) error
-}
 
 func (c *apiCall) markJobFailureAsKnown(body api.KnownBody) error {
 	const unmark = false
@@ -72,9 +65,5 @@ func (c *apiCall) proposeKnownFailureMark(job string, body api.KnownBody, unmark
 	if body.For == 0 {
 		return c.node.MarkKnown(c.ctx(), c.actor, job, body.Remark, unmark)
 	}
-	marker, ok := c.node.(ExpiringMarker)
-	if !ok {
-		return invalidFieldError("for", "is not supported by this node", "")
-	}
-	return marker.MarkKnownFor(c.ctx(), c.actor, job, body.Remark, time.Duration(body.For))
+	return c.node.MarkKnownFor(c.ctx(), c.actor, job, body.Remark, time.Duration(body.For))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -122,9 +123,13 @@ func (c *apiCall) expandMaintenancePatterns(
 func (c *apiCall) notOwnerError(request saltpeter.WindowFilter, windows []saltpeter.Window) error {
 	var owners []string
 	for _, w := range windows[:min(len(windows), maxNamedOwners)] {
-		text := fmt.Sprintf("%s has stopped %s", w.Actor, strings.TrimSpace(w.Scope.String()+" "+w.Name))
+		owner := w.Actor
+		if owner == c.windowActor().Name {
+			owner = cmp.Or(w.Owner, owner) // a token and a user can have the same name
+		}
+		text := fmt.Sprintf("%s has stopped %s", owner, strings.TrimSpace(w.Scope.String()+" "+w.Name))
 		if w.FromMillis > c.now().UnixMilli() {
-			text += " from " + formatUnixMillis(w.FromMillis)
+			text += time.UnixMilli(w.FromMillis).UTC().Format(" from 2006-01-02 15:04:05 UTC")
 		}
 		text += cmp.Or(w.UntilText(c.now().UnixMilli()), " with no end time")
 		if w.Reason != "" {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -40,6 +41,8 @@ type Node interface {
 	// MarkKnown records that a user knows about a job's open problems. The mark covers each until it ends. If unmark
 	// is true, MarkKnown removes the mark instead.
 	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, unmark bool) error
+	// MarkKnownFor is like MarkKnown, but the mark lasts at most for the given duration.
+	MarkKnownFor(ctx context.Context, by saltpeter.Actor, job, remark string, duration time.Duration) error
 	// TestChannel makes every node send a test message to a notification channel.
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
 	// PutToken creates a token. Its name must not be in use.
