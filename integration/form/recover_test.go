@@ -106,7 +106,10 @@ func TestLostNodesReportForkAndThenStayOut(t *testing.T) {
 		})
 	}
 	tc.stopNode(3, syscall.SIGTERM)
-	tc.spctl(1, 0, "cluster", "wait")
+	tc.waitFor("a leader among the other two", func(ctx context.Context) (bool, error) {
+		_, err := tc.nodes[1].Maintenance(ctx) // a read needs a leader
+		return err == nil, err
+	})
 	if got := tc.runRecover(3, 1, "-y", "--key-file", tc.dir+"/key"); !strings.Contains(got, "has a leader") {
 		t.Errorf("recover beside a leader = %s, want a refusal", got)
 	}
