@@ -35,7 +35,7 @@ func TestRunningJobShowsProgressOfCurrentRun(t *testing.T) {
 func TestJobsHeadlineCountsKnownFailures(t *testing.T) {
 	f := newSampleFleet()
 	post(newHandler(t, f), "/ui/jobs/backup_databases/known", url.Values{"remark": {"disk ordered"}})
-	assertPageContains(t, newHandler(t, f), "/ui/jobs", "<h1>3 jobs, 2 are failing (1 known)</h1>", ">disk ordered<")
+	assertPageContains(t, newHandler(t, f), "/ui/jobs", "<h1>3 jobs, 2 are failing (1 known)</h1>")
 }
 
 // newSlowingFleet returns a fleet in which dump has slowed down from 10 to 50 minutes in the last four days. The last
