@@ -117,8 +117,4 @@ type WrapperlessResult struct {
 type ResolvedMachine struct {
 	Machine string
 	Up      bool
-	// Deprecated: Hold is ignored. A launcher omits the machines that must run nothing.
-	Hold string
-	// Deprecated: IsSilent is ignored.
-	IsSilent bool
 }

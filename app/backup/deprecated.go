@@ -1,8 +1,0 @@
-package backup
-
-// Tidy is the former name of [RemoveTempFiles].
-//
-// Deprecated: Use [RemoveTempFiles].
-func Tidy(dir string) error {
-	return RemoveTempFiles(dir)
-}
