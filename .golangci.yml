@@ -47,7 +47,7 @@ linters:
         - os.Remove
         - os.RemoveAll
         - (*github.com/coder/websocket.Conn).CloseNow
-        - (*github.com/syscollective/saltpeter/internal/outlog.SegmentReader).Close
+        - (*github.com/syscollective/saltpeter/internal/storage/outlog.SegmentReader).Close
         - (*github.com/syscollective/saltpeter/internal/test/vnet.listener).Close
         - (*github.com/syscollective/saltpeter/cluster.trackedConn).Close
         - fmt.Fprintln
@@ -57,7 +57,7 @@ linters:
     rules:
       - path: ^fsm/command\.go
         text: "exported method .*\\.Code should have comment"
-      - path: ^cmd/|^(integration|bench)/.*main\.go$
+      - path: ^cmd/|^integration/.*main\.go$
         linters: [forbidigo]
       - path: _test\.go
         linters: [unparam, errcheck, forbidigo, revive, usestdlibvars, wastedassign, bodyclose, gocritic, errorlint]

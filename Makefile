@@ -142,8 +142,8 @@ salt-states: #: collect the files that a Salt master serves in dist/salt; VERSIO
 	@echo "dist/salt is ready: copy it into the master's file_roots (/srv/salt)"
 
 zones: #: update the embedded time zones from the installed Go
-	cp "$$(go env GOROOT)/lib/time/zoneinfo.zip" internal/zones/
-	sed -n 's/^DATA=//p' "$$(go env GOROOT)/lib/time/update.bash" > internal/zones/version
+	cp "$$(go env GOROOT)/lib/time/zoneinfo.zip" internal/model/zones/
+	sed -n 's/^DATA=//p' "$$(go env GOROOT)/lib/time/update.bash" > internal/model/zones/version
 
 clean: ## remove bin/ and dist/
 	rm -rf bin dist

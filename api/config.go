@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A cluster has one active configuration, and each version of it is a revision. It normally comes from the files on one
@@ -33,7 +33,7 @@ type Revision struct {
 	// Changes names up to 20 of the jobs that differ. It is omitted if older nodes recorded the revision.
 	Changes []JobChange `json:"changes,omitempty"`
 	// SettingChanges names the settings and channels that differ.
-	SettingChanges []saltpeter.SettingChange `json:"setting_changes,omitempty"`
+	SettingChanges []model.SettingChange `json:"setting_changes,omitempty"`
 }
 
 // JobChange says how a revision has changed one job.
@@ -162,7 +162,7 @@ const (
 
 // SourceOf returns [SourcePushed] if a user uploaded the configuration revision r. It returns "" if r came from a
 // node's files.
-func SourceOf(r *saltpeter.Revision) string {
+func SourceOf(r *model.Revision) string {
 	if r.Pushed {
 		return SourcePushed
 	}
@@ -173,7 +173,7 @@ func SourceOf(r *saltpeter.Revision) string {
 type JobWarnings struct {
 	// Warnings has up to 20 entries. If no active job has the requested name, it also has notes that explain why that
 	// part of the files defines no job.
-	Warnings []saltpeter.Problem `json:"warnings"`
+	Warnings []model.Problem `json:"warnings"`
 }
 
 // Reloaded is the response to a configuration reload. It reports the result of reading the files, and the revision that
@@ -190,8 +190,8 @@ type FilesRead struct {
 	// Node is the name of the leader, whose files were read.
 	Node string `json:"node"`
 	// InForce reports whether the files are active now. If they are not, Problems explains why.
-	InForce  bool                `json:"in_force"`
-	Problems []saltpeter.Problem `json:"problems"`
+	InForce  bool            `json:"in_force"`
+	Problems []model.Problem `json:"problems"`
 	// Here describes the responding node's own files. It is set only if they differ from the active ones.
 	Here   *OwnFiles `json:"here,omitempty"`
 	Digest string    `json:"digest,omitempty"`

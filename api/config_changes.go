@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ConfigChanges lists how a set of configuration files differs from the active configuration.
@@ -17,7 +17,7 @@ type ConfigChanges struct {
 	Settings    bool     `json:"settings"`    // true if saltpeter_config differs
 	Maintenance bool     `json:"maintenance"` // true if saltpeter_maintenance differs
 	// SettingChanges names the settings and channels that differ. It is set only in previews and pushes.
-	SettingChanges []saltpeter.SettingChange `json:"setting_changes,omitempty"`
+	SettingChanges []model.SettingChange `json:"setting_changes,omitempty"`
 	// LeftOut is the number of jobs omitted from the lists to keep the response small.
 	LeftOut int `json:"left_out,omitempty"`
 	// Deletes is set if the files lower the limits on stored history. It estimates how much history will be deleted.

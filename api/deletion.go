@@ -3,7 +3,7 @@ package api
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Deletion estimates how many past runs, and how much of their output, would be deleted to meet the limits on stored

@@ -3,7 +3,7 @@ package api
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // signalExitCodeBase is added to a signal's number to form an exit code: a command killed by signal N exits with 128+N.
@@ -67,7 +67,7 @@ func ExitCodeText(code, signal int) string {
 // a signal killed the command.
 func FailureText(state string, code int, message string) string {
 	switch {
-	case state != saltpeter.Failed.String():
+	case state != model.Failed.String():
 		return message
 	case message == "":
 		return ExitCodeText(code, noSignal)

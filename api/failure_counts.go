@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // FailureCounts counts the machines on which a run did not succeed. Each machine is in at most one of Failed,
 // NotStarted, Killed and Skipped.
@@ -25,12 +25,12 @@ func (r *Run) FailureCounts() FailureCounts {
 func (r *RunSummary) setCounts(counts map[string]int) {
 	r.Machines = counts["total"]
 	// "counted" is the number of machines that decide the result. Those that did not succeed count as failed.
-	r.Failed = counts["counted"] - counts[saltpeter.OK.String()]
-	r.NotStarted = counts[saltpeter.NotStarted.String()]
-	r.Killed = counts[saltpeter.Killed.String()]
+	r.Failed = counts["counted"] - counts[model.OK.String()]
+	r.NotStarted = counts[model.NotStarted.String()]
+	r.Killed = counts[model.Killed.String()]
 	r.Ignored = counts["ignored"]
 	r.Skipped = 0
-	for _, state := range saltpeter.TargetStates() {
+	for _, state := range model.TargetStates() {
 		if state.IsSkipped() {
 			r.Skipped += counts[state.String()]
 		}
@@ -47,7 +47,7 @@ func (r *RunSummary) FailureCounts() FailureCounts {
 		NotStarted: r.NotStarted,
 		Skipped:    r.Skipped,
 	}
-	if r.State == saltpeter.RunKilled.String() {
+	if r.State == model.RunKilled.String() {
 		counts.Killed = r.Killed
 		counts.Failed -= r.Killed
 	}

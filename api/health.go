@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Health is the result of a cluster's health checks.
 type Health struct {
@@ -27,7 +27,7 @@ type Check struct {
 	Text    string `json:"text"`           // description of the finding
 	Hint    string `json:"hint,omitempty"` // suggested fix
 	// Alert is the alert that the finding raises if it lasts, or nil. Only the node that has made the check knows it.
-	Alert *saltpeter.Alert `json:"-"`
+	Alert *model.Alert `json:"-"`
 }
 
 // Line returns the finding's text, after the name of its node if it has one.

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter/internal/units"
+import "github.com/syscollective/saltpeter/internal/text/units"
 
 // The kinds of a [JobProblem], the worst first.
 const (

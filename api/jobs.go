@@ -3,7 +3,7 @@ package api
 import (
 	"encoding/json"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Job is the definition and current status of a job in the active configuration. All durations are in seconds.
@@ -72,10 +72,10 @@ type Job struct {
 	// ParameterDescriptions maps some of the parameters to a line of text that explains them.
 	ParameterDescriptions map[string]string `json:"parameter_descriptions,omitempty"`
 	// Secrets maps variable names to the source from which each machine reads the value.
-	Secrets map[string]saltpeter.Secret `json:"secrets,omitempty"`
+	Secrets map[string]model.Secret `json:"secrets,omitempty"`
 	// Limits holds the command's resource limits, as bytes, seconds or counts. The "cpus" limit is in thousandths of a
 	// CPU, and -1 means unlimited.
-	Limits saltpeter.Limits `json:"limits,omitempty"`
+	Limits model.Limits `json:"limits,omitempty"`
 
 	// Uses names the shared resources that the job needs. A resource limits how many commands run at the same time.
 	Uses []string `json:"uses,omitempty"`
@@ -109,7 +109,7 @@ type Job struct {
 	OutputLimit int64 `json:"output_limit"`
 	// UseWrapper is true if Saltpeter's wrapper program runs the command, and false if Salt runs it directly.
 	UseWrapper bool `json:"use_wrapper"`
-	// Start says how the wrapper gets the command. The default is [saltpeter.StartClaim]: it asks the cluster.
+	// Start says how the wrapper gets the command. The default is [model.StartClaim]: it asks the cluster.
 	Start string `json:"start"`
 	// Shell is "cmd", "powershell" or "pwsh". Empty means /bin/sh.
 	Shell string `json:"shell,omitempty"`

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // A command runs on a machine in four steps. Salt launches the wrapper, a small program on the machine. The cluster
 // grants the wrapper permission to start. The wrapper starts the command. Finally it reports the result. If the wrapper
@@ -52,6 +52,6 @@ type Machine struct {
 
 // Final reports whether the machine has finished its part of the run, and so has a result.
 func (m *Machine) Final() bool {
-	s, ok := saltpeter.ParseTargetState(m.State)
+	s, ok := model.ParseTargetState(m.State)
 	return ok && s.Final()
 }

@@ -3,7 +3,7 @@ package api
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Names lists the jobs, machines and runs that match a search text. Each list is short and has the best matches first.
@@ -29,7 +29,7 @@ type NamedJob struct {
 
 // HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
 func HasText(name, text string) bool {
-	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
+	return strings.Contains(name, text) || (model.IsPattern(text) && model.MatchPattern(text, name))
 }
 
 // JobHasText reports whether a job's name or description matches a search text. The name is matched with [HasText],

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // OutputPiece is the JSON form of a chunk of a machine's output.
@@ -21,8 +21,8 @@ type OutputPiece struct {
 	// LeftOut is the number of bytes that exceeded output_limit or are no longer stored. Gaps has their positions.
 	LeftOut uint64 `json:"left_out"`
 	// Dropped reports whether the run's output is no longer stored. Gaps has the reason.
-	Dropped bool                  `json:"dropped,omitempty"`
-	Gaps    []saltpeter.OutputGap `json:"gaps"`
+	Dropped bool              `json:"dropped,omitempty"`
+	Gaps    []model.OutputGap `json:"gaps"`
 	// Encoding is the encoding of Data: "utf-8", or "base64" if the bytes are not valid UTF-8.
 	Encoding string `json:"encoding"`
 	Data     string `json:"data"`
@@ -41,7 +41,7 @@ type Stretch struct {
 // offset in the whole output, and isLastChunk is true if no more output follows.
 //
 // Without the split, the text before and after a gap would look like one line.
-func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) (parts []Stretch) {
+func Stretches(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) (parts []Stretch) {
 	rest, restOffset := text, chunkOffset
 	for _, gap := range gaps {
 		pos := gap.Offset - restOffset
@@ -58,7 +58,7 @@ func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLas
 
 // Marked returns a copy of a chunk of output, with a marker line inserted wherever bytes are missing. Each marker gives
 // the number of missing bytes. The parameters are the same as for [Stretches].
-func Marked(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) []byte {
+func Marked(text []byte, chunkOffset int64, gaps []model.OutputGap, isLastChunk bool) []byte {
 	var out []byte
 	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {
 		out = append(out, part.Text...)

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Each gap must appear exactly once and at the right position, whatever the chunk size is.
 func TestStretchesShowsEachGapOnce(t *testing.T) {
 	const text = "begin|middle|end"
-	gaps := []saltpeter.OutputGap{
+	gaps := []model.OutputGap{
 		{Offset: 0, Bytes: 1}, {Offset: 5, Bytes: 2}, {Offset: 12, Bytes: 3}, {Offset: 16, Bytes: 4},
 	}
 	const want = "<1>begin<2>|middle<3>|end<4>"

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter/internal/units"
+import "github.com/syscollective/saltpeter/internal/text/units"
 
 // Overview summarizes the state of the jobs: failures, skipped starts, unfinished runs and upcoming starts.
 type Overview struct {

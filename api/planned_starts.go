@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // StartStarted is the state of a [PlannedManualStart] whose run has been created.
 const StartStarted = "started"
@@ -39,7 +39,7 @@ type PlannedManualStart struct {
 }
 
 // IsPending reports whether the start has yet to happen: it has not been started, skipped or canceled.
-func (p *PlannedManualStart) IsPending() bool { return p.State == saltpeter.StartPlanned }
+func (p *PlannedManualStart) IsPending() bool { return p.State == model.StartPlanned }
 
 // StartAccepted is the response to a request that plans a manual run for a later time. Repeating the request with the
 // same idempotency key plans nothing new, and returns the current state of the same start.

@@ -6,22 +6,22 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Problem is the body of an error response. It follows RFC 9457, and adds an error code, a hint, a retryable flag and a
 // list of details.
 type Problem struct {
-	Type      string              `json:"type"` // "urn:saltpeter:error:" followed by the code
-	Title     string              `json:"title"`
-	Status    int                 `json:"status"`
-	Detail    string              `json:"detail"`
-	Instance  string              `json:"instance,omitempty"` // path of the request
-	Code      saltpeter.ErrorCode `json:"code"`
-	Hint      string              `json:"hint,omitempty"`
-	Retryable bool                `json:"retryable"`
-	Errors    []ProblemDetail     `json:"errors,omitempty"`
-	RequestID string              `json:"request_id,omitempty"`
+	Type      string          `json:"type"` // "urn:saltpeter:error:" followed by the code
+	Title     string          `json:"title"`
+	Status    int             `json:"status"`
+	Detail    string          `json:"detail"`
+	Instance  string          `json:"instance,omitempty"` // path of the request
+	Code      model.ErrorCode `json:"code"`
+	Hint      string          `json:"hint,omitempty"`
+	Retryable bool            `json:"retryable"`
+	Errors    []ProblemDetail `json:"errors,omitempty"`
+	RequestID string          `json:"request_id,omitempty"`
 }
 
 // ProblemDetail is one of the errors in a [Problem], with its position in the request body or in a file.
@@ -36,23 +36,23 @@ type ProblemDetail struct {
 }
 
 // httpErrorsByCode gives the HTTP status and the title for each error code. This mapping is defined only here.
-var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
+var httpErrorsByCode = map[model.ErrorCode]struct {
 	status int
 	title  string
 }{
-	saltpeter.CodeInvalid:         {http.StatusBadRequest, "The request is not valid"},
-	saltpeter.CodeNotFound:        {http.StatusNotFound, "Not found"},
-	saltpeter.CodeConflict:        {http.StatusConflict, "The request conflicts with the current state"},
-	saltpeter.CodeMismatch:        {http.StatusUnprocessableEntity, "The idempotency key belongs to another request"},
-	saltpeter.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated"},
-	saltpeter.CodeForbidden:       {http.StatusForbidden, "Forbidden"},
-	saltpeter.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large"},
-	saltpeter.CodeTooMany:         {http.StatusTooManyRequests, "Too many requests"},
-	saltpeter.CodeNoLeader:        {http.StatusServiceUnavailable, "The cluster has no leader"},
-	saltpeter.CodeUnavailable:     {http.StatusServiceUnavailable, "The node can't serve this now"},
-	saltpeter.CodeTimeout:         {http.StatusGatewayTimeout, "The request took too long"},
-	saltpeter.CodeConfig:          {http.StatusUnprocessableEntity, "The configuration is not valid"},
-	saltpeter.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
+	model.CodeInvalid:         {http.StatusBadRequest, "The request is not valid"},
+	model.CodeNotFound:        {http.StatusNotFound, "Not found"},
+	model.CodeConflict:        {http.StatusConflict, "The request conflicts with the current state"},
+	model.CodeMismatch:        {http.StatusUnprocessableEntity, "The idempotency key belongs to another request"},
+	model.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated"},
+	model.CodeForbidden:       {http.StatusForbidden, "Forbidden"},
+	model.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large"},
+	model.CodeTooMany:         {http.StatusTooManyRequests, "Too many requests"},
+	model.CodeNoLeader:        {http.StatusServiceUnavailable, "The cluster has no leader"},
+	model.CodeUnavailable:     {http.StatusServiceUnavailable, "The node can't serve this now"},
+	model.CodeTimeout:         {http.StatusGatewayTimeout, "The request took too long"},
+	model.CodeConfig:          {http.StatusUnprocessableEntity, "The configuration is not valid"},
+	model.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
 }
 
 // NewProblem converts err to the body of an error response. If err has no error code, its text is hidden, and it is
@@ -61,7 +61,7 @@ func NewProblem(err error) Problem {
 	apiErr := toPublicError(err)
 	httpErr, ok := httpErrorsByCode[apiErr.Code]
 	if !ok {
-		httpErr = httpErrorsByCode[saltpeter.CodeInternal]
+		httpErr = httpErrorsByCode[model.CodeInternal]
 	}
 
 	p := Problem{
@@ -81,25 +81,25 @@ func NewProblem(err error) Problem {
 	return p
 }
 
-// toPublicError returns the [saltpeter.Error] in err's chain. If there is none, it returns a generic error that doesn't
+// toPublicError returns the [model.Error] in err's chain. If there is none, it returns a generic error that doesn't
 // reveal err's text.
-func toPublicError(err error) *saltpeter.Error {
-	if apiErr, ok := errors.AsType[*saltpeter.Error](err); ok {
+func toPublicError(err error) *model.Error {
+	if apiErr, ok := errors.AsType[*model.Error](err); ok {
 		return apiErr
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
+		return model.Errorf(model.CodeTimeout, "no answer in time")
 	}
-	return saltpeter.Errorf(saltpeter.CodeInternal, "internal error").
+	return model.Errorf(model.CodeInternal, "internal error").
 		WithHint("search the node's log for the request id")
 }
 
 // Err converts the problem back to an error that a client can show. It is the inverse of [NewProblem].
-func (p Problem) Err() *saltpeter.Error {
-	e := &saltpeter.Error{Code: p.Code, Message: p.Detail, Hint: p.Hint}
+func (p Problem) Err() *model.Error {
+	e := &model.Error{Code: p.Code, Message: p.Detail, Hint: p.Hint}
 	e.Message = cmp.Or(e.Message, p.Title)
 	for _, d := range p.Errors {
-		e.Problems = append(e.Problems, saltpeter.Problem{
+		e.Problems = append(e.Problems, model.Problem{
 			File: d.File, Line: d.Line, Col: d.Col, Path: d.Pointer, Level: "error", Message: d.Message, Hint: d.Hint,
 		})
 	}
@@ -111,9 +111,9 @@ const LookFirst = "the request may have taken effect: check before you retry"
 
 // Retryable reports whether a request that failed with the given error code may succeed a moment later, on the same
 // node or another. A request that failed with CodeTimeout may already have taken effect.
-func Retryable(code saltpeter.ErrorCode) bool {
+func Retryable(code model.ErrorCode) bool {
 	switch code {
-	case saltpeter.CodeTooMany, saltpeter.CodeNoLeader, saltpeter.CodeUnavailable, saltpeter.CodeTimeout:
+	case model.CodeTooMany, model.CodeNoLeader, model.CodeUnavailable, model.CodeTimeout:
 		return true
 	default:
 		return false

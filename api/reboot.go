@@ -1,8 +1,8 @@
 package api
 
 import (
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Reboot holds a job's "reboot" key.
@@ -49,8 +49,8 @@ func (m *Machine) ShownState() string {
 
 // HasExitCode reports whether the machines failed with their command's exit code, rather than in their reboot.
 func (g MachineGroup) HasExitCode() bool {
-	return g.State == saltpeter.Failed.String() && g.EndReason != saltpeter.ReasonRebootFailed.String() &&
-		g.EndReason != saltpeter.ReasonNotRebooted.String() && g.EndReason != saltpeter.ReasonRolloutStopped.String()
+	return g.State == model.Failed.String() && g.EndReason != model.ReasonRebootFailed.String() &&
+		g.EndReason != model.ReasonNotRebooted.String() && g.EndReason != model.ReasonRolloutStopped.String()
 }
 
 // Chain says what a start of a job can lead to.

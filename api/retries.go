@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Attempt links a run to its automatic retries. The first run and its retries form a chain, and the last run in the
 // chain decides the overall result.
@@ -24,7 +24,7 @@ func (a *Attempt) BlockedText() string {
 	switch a.BlockedBy {
 	case "":
 		return ""
-	case saltpeter.SkipPaused.String():
+	case model.SkipPaused.String():
 		return "will be dropped, because the job is paused then"
 	default:
 		return "will be dropped, because the job is in maintenance then"

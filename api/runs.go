@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Run is one execution of a job, on one or many machines.
 type Run struct {
@@ -101,7 +101,7 @@ const (
 
 // Final reports whether the run is finished.
 func (r *Run) Final() bool {
-	s, ok := saltpeter.ParseRunState(r.State)
+	s, ok := model.ParseRunState(r.State)
 	return ok && s.Final()
 }
 
@@ -154,14 +154,14 @@ func (r *Run) ClassName() string {
 	if r.AwaitsRetry() {
 		return ClassRetrying
 	}
-	// The rules are in saltpeter.Run.Class. Convert only the fields that it reads.
-	run := saltpeter.Run{Cause: r.Cause}
-	run.State, _ = saltpeter.ParseRunState(r.State) // an unknown state counts as unfinished
-	for _, state := range []saltpeter.TargetState{saltpeter.InMaintenance, saltpeter.Overlapping} {
+	// The rules are in model.Run.Class. Convert only the fields that it reads.
+	run := model.Run{Cause: r.Cause}
+	run.State, _ = model.ParseRunState(r.State) // an unknown state counts as unfinished
+	for _, state := range []model.TargetState{model.InMaintenance, model.Overlapping} {
 		run.Counts[state] = uint32(r.Counts[state.String()])
 	}
-	if r.EndReason == saltpeter.ReasonCanceled.String() {
-		run.EndReason = saltpeter.ReasonCanceled
+	if r.EndReason == model.ReasonCanceled.String() {
+		run.EndReason = model.ReasonCanceled
 	}
 	return run.Class().String()
 }
@@ -185,7 +185,7 @@ const StateUnsuccessful = "unsuccessful"
 // RunWords returns the names of all run states, as they appear in the API.
 func RunWords() (names []string) {
 	// RunClaimed is the first state, and RunNoTargets is the last.
-	for s := saltpeter.RunClaimed; s <= saltpeter.RunNoTargets; s++ {
+	for s := model.RunClaimed; s <= model.RunNoTargets; s++ {
 		names = append(names, s.String())
 	}
 	return names
@@ -193,7 +193,7 @@ func RunWords() (names []string) {
 
 // MachineWords returns the names of all states of a machine in a run, as they appear in the API.
 func MachineWords() (names []string) {
-	for _, s := range saltpeter.TargetStates() {
+	for _, s := range model.TargetStates() {
 		names = append(names, s.String())
 	}
 	return names
@@ -202,7 +202,7 @@ func MachineWords() (names []string) {
 // CauseWords returns all values of [Run.Cause].
 func CauseWords() []string {
 	return []string{
-		saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry,
-		saltpeter.CauseAfter, saltpeter.CauseExec, saltpeter.CauseCatchUp,
+		model.CauseTick, model.CauseMisfire, model.CauseManual, model.CauseRerun, model.CauseRetry,
+		model.CauseAfter, model.CauseExec, model.CauseCatchUp,
 	}
 }

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter/internal/backup"
+import "github.com/syscollective/saltpeter/internal/storage/backup"
 
 // SaveOptions specifies what a backup contains.
 type SaveOptions struct {

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Status is the responding node's view of itself, its cluster and the replicated state.
 type Status struct {
@@ -110,8 +110,8 @@ type ConfigInfo struct {
 	// a pushed configuration is active.
 	Source string `json:"source,omitempty"`
 	// Valid reports whether the node's files have no errors. Only such files can become active.
-	Valid    bool                `json:"valid"`
-	Problems []saltpeter.Problem `json:"problems"`
+	Valid    bool            `json:"valid"`
+	Problems []model.Problem `json:"problems"`
 }
 
 // JobsInfo counts the active jobs.

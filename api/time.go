@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Duration is a duration in a request body. In JSON it is either a number of seconds or a string such as "5m" or "2h".

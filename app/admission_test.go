@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func nodeRecordIDs(a *App) (ids string) {
@@ -30,14 +30,14 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 			removed = "b"
 		}
 		tc.stop(removed)
-		_, err := leader.members.Remove(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "n-"+removed, true)
+		_, err := leader.members.Remove(tc.t.Context(), model.Actor{Name: "ann"}, "n-"+removed, true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := nodeRecordIDs(leader); len(got) != 2 || leader.roster.Lookup(removed).ID != "" {
 			t.Errorf("node records = %q, want only the 2 remaining members", got)
 		}
-		actor := saltpeter.Actor{Name: "x"}
+		actor := model.Actor{Name: "x"}
 		cmd := &fsm.SetNode{Node: fsm.NodeRecord{ID: "x", Name: "n-x"}}
 		if _, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, actor, cmd); err != nil {
 			t.Fatal(err)
@@ -61,11 +61,11 @@ func TestTransferToStoppedNodeFails(t *testing.T) {
 			down = "c"
 		}
 		tc.stop(down)
-		_, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "n-"+down)
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || err.Error() != "n-"+down+" does not answer" {
+		_, err := leader.members.Transfer(tc.t.Context(), model.Actor{Name: "ann"}, "n-"+down)
+		if model.CodeOf(err) != model.CodeConflict || err.Error() != "n-"+down+" does not answer" {
 			t.Errorf("transfer to a stopped node = %v, want CodeConflict naming it", err)
 		}
-		got, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "")
+		got, err := leader.members.Transfer(tc.t.Context(), model.Actor{Name: "ann"}, "")
 		if err != nil || got.To == got.From {
 			t.Errorf("transfer to any node = %+v, %v, want a new leader", got, err)
 		}
@@ -77,7 +77,7 @@ func TestMemberRestoresItsNodeRecord(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
-		actor := saltpeter.Actor{Name: "x"}
+		actor := model.Actor{Name: "x"}
 		_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, actor, &fsm.ForgetNode{ID: "b"})
 		if err != nil {
 			t.Fatal(err)

@@ -8,18 +8,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newGeneratorWithJobs returns a generator whose store has the newest rules and the given number of jobs.
 func newGeneratorWithJobs(t testing.TB, count int, changed func(fsm.Change)) *runGenerator {
 	store := apptest.NewStore(t, changed)
-	var jobs []*saltpeter.Job
+	var jobs []*model.Job
 	for i := range count {
 		jobs = append(jobs, apptest.NewJob(fmt.Sprintf("job-%02d", i)))
 	}
@@ -39,10 +39,10 @@ func exitWith(code int) func(int) int { return func(int) int { return code } }
 func TestRerunSelectsAllFailingMachines(t *testing.T) {
 	g := newGeneratorWithJobs(t, 1, nil)
 	fleet := numberedMachines(251)
-	g.addRunWithCodes(saltpeter.StartRequest{Job: "job-00"}, fleet, exitWith(1))
+	g.addRunWithCodes(model.StartRequest{Job: "job-00"}, fleet, exitWith(1))
 
 	for code, machine := range []string{fleet[0], fleet[1]} { // the first rerun succeeds, and the second fails
-		request := saltpeter.StartRequest{Job: "job-00", Machines: []string{machine}}
+		request := model.StartRequest{Job: "job-00", Machines: []string{machine}}
 		g.addRunWithCodes(request, request.Machines, exitWith(code))
 
 		got, err := summary.SelectFailingMachines(g.View(), "job-00")
@@ -61,7 +61,7 @@ func BenchmarkFailingFleet(b *testing.B) {
 	g := newGeneratorWithJobs(b, jobs+1, func(ch fsm.Change) { changedRuns.Record(ch.Index, ch.Runs, ch.Whole) })
 	fleet := numberedMachines(10_000)
 	for i := range jobs {
-		g.addRunWithCodes(saltpeter.StartRequest{Job: fmt.Sprintf("job-%02d", i)}, fleet, exitWith(1))
+		g.addRunWithCodes(model.StartRequest{Job: fmt.Sprintf("job-%02d", i)}, fleet, exitWith(1))
 	}
 	srv, err := server.New(server.Config{Node: benchNode{store: g.Store}, Touched: changedRuns})
 	if err != nil {
@@ -72,7 +72,7 @@ func BenchmarkFailingFleet(b *testing.B) {
 	for _, route := range []string{"overview", "summaries/jobs?state=failing", "jobs"} {
 		b.Run(strings.ReplaceAll(route, "/", "-"), func(b *testing.B) {
 			for b.Loop() {
-				g.addRunWithCodes(saltpeter.StartRequest{Job: fmt.Sprint("job-", jobs)}, fleet[:1], exitWith(0))
+				g.addRunWithCodes(model.StartRequest{Job: fmt.Sprint("job-", jobs)}, fleet[:1], exitWith(0))
 				w := httptest.NewRecorder()
 				handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/"+route, nil))
 				if got := strings.Count(w.Body.String(), `"failing":true`); got != jobs {

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/commit"
-	"github.com/syscollective/saltpeter/app/documents"
-	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/configsync"
+	"github.com/syscollective/saltpeter/app/delivery"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -57,15 +57,15 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 // may initialize a cluster, and the new cluster inherits them.
 type preJoinStateView struct {
 	*fsm.View
-	settings *saltpeter.Settings
+	settings *model.Settings
 }
 
-func (v preJoinStateView) Settings() *saltpeter.Settings { return v.settings }
+func (v preJoinStateView) Settings() *model.Settings { return v.settings }
 
 // Start starts a manual run of a job and returns the run.
 func (b apiBackend) Start(
-	ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest,
-) (*saltpeter.Run, error) {
+	ctx context.Context, actor model.Actor, req model.StartRequest,
+) (*model.Run, error) {
 	// The idempotency key makes it safe to retry the request, for example after a leader change.
 	req.Key = cmp.Or(req.Key, uuid.New())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
@@ -76,21 +76,21 @@ func (b apiBackend) Start(
 
 // PlanStart plans a manual run for a later time, and returns the ID that the run will have. Unlike Start, it also works
 // while no Salt master is available.
-func (b apiBackend) PlanStart(ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (string, error) {
+func (b apiBackend) PlanStart(ctx context.Context, actor model.Actor, req model.StartRequest) (string, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, &fsm.StartRun{Request: req})
 	if err != nil {
 		return "", err
 	}
 	if err := b.peers.Barrier(ctx); err != nil {
-		return "", saltpeter.Errorf(saltpeter.CodeTimeout,
+		return "", model.Errorf(model.CodeTimeout,
 			"start %s is planned, but this node can't show it: %w", result.RunID, err).
 			WithHint("see: %s", plain.SpctlCommand("runs show", result.RunID))
 	}
 	return result.RunID, nil
 }
 
-func (b apiBackend) CancelPlannedStart(ctx context.Context, actor saltpeter.Actor, id string) error {
+func (b apiBackend) CancelPlannedStart(ctx context.Context, actor model.Actor, id string) error {
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.CancelPlannedStart{ID: id})
 	return err
 }
@@ -98,8 +98,8 @@ func (b apiBackend) CancelPlannedStart(ctx context.Context, actor saltpeter.Acto
 // Exec starts a one-off command that is not a configured job, and returns its run. def describes the command. Its
 // wrapper settings get the same defaults as those of a configured job.
 func (b apiBackend) Exec(
-	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
-) (*saltpeter.Run, error) {
+	ctx context.Context, actor model.Actor, def model.Job, req model.StartRequest,
+) (*model.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (b apiBackend) Exec(
 }
 
 // startRun commits cmd through the leader, and returns the run that cmd started.
-func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
+func (b apiBackend) startRun(ctx context.Context, actor model.Actor, cmd fsm.Command) (*model.Run, error) {
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
 	if err != nil {
 		return nil, err
@@ -124,21 +124,21 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	const allowStale = false
 	view, err := b.Read(ctx, allowStale)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeTimeout,
+		return nil, model.Errorf(model.CodeTimeout,
 			"run %s is claimed, but this node can't show it: %w", result.RunID, err).
 			WithHint("the run continues; see: %s", plain.SpctlCommand("runs show", result.RunID))
 	}
 	if r, ok := view.RunByID(result.RunID); ok {
 		return r, nil
 	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
+	return nil, model.Errorf(model.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
 // checkLauncherAvailable returns an error if this node can't launch a manual run, for example because there is no Salt
 // master. The error tells the user right away, instead of leaving the run waiting. Scheduled runs don't need this
 // check, because they are skipped in that situation.
 func (b apiBackend) checkLauncherAvailable(
-	ctx context.Context, actor saltpeter.Actor, req *saltpeter.StartRequest,
+	ctx context.Context, actor model.Actor, req *model.StartRequest,
 ) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -150,7 +150,7 @@ func (b apiBackend) checkLauncherAvailable(
 	}
 	view := b.state.View()
 	_, known := view.Job(req.Job)
-	if !known && req.Job != saltpeter.ExecJob {
+	if !known && req.Job != model.ExecJob {
 		return nil // the state machine rejects an unknown job with a better error
 	}
 	if view.HasIdempotencyKey(actor.KeyPrefix+req.Key) || view.HasIdempotencyKey(req.Key) {
@@ -159,17 +159,17 @@ func (b apiBackend) checkLauncherAvailable(
 	if b.launcherFor(view.Settings()) != nil {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
+	return model.Errorf(model.CodeConflict, "not started: %s", launchers.NoMaster).WithHint(launchers.NoMasterHint)
 }
 
 // Kill kills a run on the given machines, or on all of its machines if the list is empty. It returns the number of
 // affected machines.
-func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
+func (b apiBackend) Kill(ctx context.Context, actor model.Actor, run uint64, machines []string) (int, error) {
 	cmd := &fsm.Kill{Run: run, Machines: machines}
 	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor, cmd)
 
 	// A retry after a leader change is rejected if the first attempt has already killed the run. That is a success.
-	wasRetryRejected := retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict
+	wasRetryRejected := retried && model.CodeOf(err) == model.CodeConflict
 	if wasRetryRejected && b.peers.Barrier(ctx) == nil {
 		if count, wasKilled := countKilledTargets(b.state.View(), run, machines); wasKilled {
 			return count, nil
@@ -185,9 +185,9 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	allMachines := len(machines) == 0
 	const fromFirstTarget = 0
-	view.TargetsOf(run, fromFirstTarget, func(t saltpeter.Target) bool {
+	view.TargetsOf(run, fromFirstTarget, func(t model.Target) bool {
 		isSelected := allMachines || slices.Contains(machines, t.Machine)
-		if isSelected && t.State == saltpeter.Killed {
+		if isSelected && t.State == model.Killed {
 			count++
 		}
 		return true
@@ -196,52 +196,52 @@ func countKilledTargets(view *fsm.View, run uint64, machines []string) (count in
 	// A whole run can be killed before it has any targets. It can also be killed after its end, to cancel a retry or a
 	// later start on the machines that were down.
 	r, found := view.Run(run)
-	runWasKilled := found && (r.State == saltpeter.RunKilled || r.KilledBy != "")
+	runWasKilled := found && (r.State == model.RunKilled || r.KilledBy != "")
 	return count, count > 0 || (allMachines && runWasKilled)
 }
 
 // SetWindow stores a maintenance window, and returns it as it was stored.
 func (b apiBackend) SetWindow(
-	ctx context.Context, actor saltpeter.Actor, w saltpeter.Window,
-) (saltpeter.Window, error) {
+	ctx context.Context, actor model.Actor, w model.Window,
+) (model.Window, error) {
 	result, err := commit.ProposeViaLeader[fsm.SetWindowResult](ctx, b.peers, actor, &fsm.SetWindow{Window: w})
 	return result.Window, err
 }
 
 func (b apiBackend) SetWindows(
-	ctx context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
-) ([]saltpeter.Window, error) {
+	ctx context.Context, actor model.Actor, windows []model.Window,
+) ([]model.Window, error) {
 	result, err := commit.ProposeViaLeader[fsm.SetWindowsResult](ctx, b.peers, actor, &fsm.SetWindows{Windows: windows})
 	return result.Windows, err
 }
 
 func (b apiBackend) LiftWindow(
-	ctx context.Context, actor saltpeter.Actor, filter saltpeter.WindowFilter,
-) (int, []saltpeter.Window, error) {
+	ctx context.Context, actor model.Actor, filter model.WindowFilter,
+) (int, []model.Window, error) {
 	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor, new(fsm.LiftWindow(filter)))
 	return result.Count, result.Ended, err
 }
 
 // MarkKnown records that a user knows about a job's failure. If off is true, it removes that mark.
-func (b apiBackend) MarkKnown(ctx context.Context, actor saltpeter.Actor, job, remark string, off bool) error {
+func (b apiBackend) MarkKnown(ctx context.Context, actor model.Actor, job, remark string, off bool) error {
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
 	return err
 }
 
 // MarkKnownFor is like MarkKnown, but the mark expires after the given duration.
 func (b apiBackend) MarkKnownFor(
-	ctx context.Context, actor saltpeter.Actor, job, remark string, duration time.Duration,
+	ctx context.Context, actor model.Actor, job, remark string, duration time.Duration,
 ) error {
 	command := &fsm.MarkKnown{Job: job, Remark: remark, ForMillis: max(duration.Milliseconds(), 1)}
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, command)
 	return err
 }
 
-func (b apiBackend) TestChannel(ctx context.Context, _ saltpeter.Actor, channel string) ([]api.ChannelTest, error) {
-	return documents.TestChannelOnAllNodes(ctx, b.peers, b.roster.NameOf, channel), nil
+func (b apiBackend) TestChannel(ctx context.Context, _ model.Actor, channel string) ([]api.ChannelTest, error) {
+	return delivery.TestChannelOnAllNodes(ctx, b.peers, b.roster.NameOf, channel), nil
 }
 
-func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
+func (b apiBackend) PutToken(ctx context.Context, actor model.Actor, t model.Token) (model.Token, error) {
 	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.PutToken{Token: t})
 	return result.Token, err
 }
@@ -251,23 +251,23 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 // The revocation takes effect immediately. However, a node that is cut off from the leader may still accept the token
 // for reads.
 func (b apiBackend) RevokeToken(
-	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
-) (saltpeter.Token, error) {
+	ctx context.Context, actor model.Actor, hash model.Digest,
+) (model.Token, error) {
 	// There is no need to wait for the other nodes. Each one catches up with the leader before it accepts a token.
 	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
 	return result.Token, err
 }
 
 func (b apiBackend) RevokeTokenKeepingStarts(
-	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
-) (saltpeter.Token, error) {
+	ctx context.Context, actor model.Actor, hash model.Digest,
+) (model.Token, error) {
 	cmd := &fsm.RevokeToken{Hash: hash, KeepStarts: true}
 	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, cmd)
 	return result.Token, err
 }
 
 // Source returns the file and line that define the job, or "" if this node's files don't contain that definition.
-func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
+func (b apiBackend) Source(job string, definition model.Digest) string {
 	return b.files.JobLocation(job, definition)
 }
 
@@ -275,9 +275,9 @@ func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
 func (b apiBackend) Changed() <-chan struct{} { return b.changes.Next() }
 
 // Output opens one machine's output in a run.
-func (b apiBackend) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (b apiBackend) Output(ctx context.Context, ref model.TargetRef) (summary.Output, error) {
 	if _, ok := b.state.View().Target(ref); !ok {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no such target")
+		return nil, model.Errorf(model.CodeNotFound, "no such target")
 	}
 	if b.outputs.Incomplete() {
 		summary.EndTurn(ctx) // reading may wait for another node
@@ -319,8 +319,8 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 
 // Reload makes the leader reread its configuration files. If this node is a follower, it also rereads its local files.
 // The result's Here field is set if the local files are invalid or differ from the active configuration.
-func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
-	req := files.ReloadRequest{Actor: actor, Force: force}
+func (b apiBackend) Reload(ctx context.Context, actor model.Actor, force bool) (api.FilesRead, error) {
+	req := configsync.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	b.addNodeWarnings(ctx, &result)
 	thisNodeIsLeader := result.Node == b.roster.Name
@@ -333,7 +333,7 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 		return result, err
 	}
 	// diff is nil if the files match, or if a configuration that a user pushed overrides them.
-	diff, err := b.files.Refresh(ctx, func() *saltpeter.Revision { return b.state.View().Revision() })
+	diff, err := b.files.Refresh(ctx, func() *model.Revision { return b.state.View().Revision() })
 	switch {
 	case err != nil:
 		return result, err
@@ -353,8 +353,8 @@ func (b apiBackend) addNodeWarnings(ctx context.Context, result *api.FilesRead) 
 }
 
 // PushConfig activates a configuration that a user pushed. It works on any node.
-func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
-	pusher := files.Pusher{Files: b.files, Peers: b.peers, State: b.state, CheckOnNodes: b.checkSettingsOnNodes}
+func (b apiBackend) PushConfig(ctx context.Context, actor model.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
+	pusher := configsync.Pusher{Files: b.files, Peers: b.peers, State: b.state, CheckOnNodes: b.checkSettingsOnNodes}
 	return pusher.Push(ctx, actor, p)
 }
 
@@ -363,10 +363,10 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 //
 // baseRevision is the pushed revision that the user has reviewed, or 0 to replace any pushed revision.
 func (b apiBackend) UseFiles(
-	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
+	ctx context.Context, actor model.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {
 	// Source makes the files replace the pushed configuration.
-	req := files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision}
+	req := configsync.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil {
 		return result, err

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // If the response to a kill is lost, the retry must report success, even on a new leader. It must not fail because the
@@ -35,10 +35,10 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 		}
 	}
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
-		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
-		actor := saltpeter.Actor{Name: "ann"}
+		f.report(f.activeRun, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
+		actor := model.Actor{Name: "ann"}
 		for _, machines := range [][]string{nil, {"m1"}} {
-			r, err := f.leader().apiBackend.Start(f.t.Context(), actor, saltpeter.StartRequest{Job: "j"})
+			r, err := f.leader().apiBackend.Start(f.t.Context(), actor, model.StartRequest{Job: "j"})
 			if err != nil {
 				f.t.Fatal(err)
 			}
@@ -49,7 +49,7 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 				f.t.Errorf("Kill(%q) = %d, %v, want 1, nil after a dropped response", machines, n, err)
 			}
 			_, err = f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines)
-			if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+			if model.CodeOf(err) != model.CodeConflict {
 				f.t.Errorf("another Kill = %v, want CodeConflict", err)
 			}
 		}
@@ -111,7 +111,7 @@ func TestSourceLocatesActiveJob(t *testing.T) {
 		if got := a.apiBackend.Source("j", j.Digest); !ok || got != "jobs.yaml:2" {
 			t.Errorf("Source = %q, want jobs.yaml:2", got)
 		}
-		if got := a.apiBackend.Source("j", saltpeter.Digest{1}); got != "" {
+		if got := a.apiBackend.Source("j", model.Digest{1}); got != "" {
 			t.Errorf("Source of another definition = %q, want empty", got)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // certifiableHostPattern excludes the names that a certificate can't contain.
@@ -17,7 +17,7 @@ var certifiableHostPattern = regexp.MustCompile(`^[a-z0-9_:][a-z0-9_.:-]*$`)
 
 // issueAPICertificate returns the cluster's certificate for one connection to the API. Of the host's IP addresses, it
 // has only the one that the client asks for, so that it doesn't change when others come and go.
-func (a *App) issueAPICertificate(hello *tls.ClientHelloInfo, settings *saltpeter.Settings) (*tls.Certificate, error) {
+func (a *App) issueAPICertificate(hello *tls.ClientHelloInfo, settings *model.Settings) (*tls.Certificate, error) {
 	hostname, _ := os.Hostname() // the other names remain
 	own := []string{a.opts.Node.Name, hostname}
 	hosts := append([]string{"localhost", "127.0.0.1", "::1", a.opts.Node.AdvertiseHost()}, own...)

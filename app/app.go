@@ -14,30 +14,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/backup"
 	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/configsync"
+	"github.com/syscollective/saltpeter/app/delivery"
 	"github.com/syscollective/saltpeter/app/doctor"
-	"github.com/syscollective/saltpeter/app/documents"
-	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/app/internal/gctune"
 	"github.com/syscollective/saltpeter/app/internal/retention"
 	"github.com/syscollective/saltpeter/app/internal/statecheck"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
-	"github.com/syscollective/saltpeter/app/waiting"
+	"github.com/syscollective/saltpeter/app/standby"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/dnscache"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/sinks"
 	"github.com/syscollective/saltpeter/wsgateway"
@@ -75,7 +75,7 @@ type App struct {
 	handlers      peer.Handlers               // serves requests from other nodes
 	healthReports health.NodeReportExchange   // collects health reports from the nodes
 	voters        health.Voters               // the other nodes that can become leader
-	files         *files.Files                // this node's configuration files
+	files         *configsync.Files           // this node's configuration files
 	diskGuard     *health.DiskGuard           // keeps the data directory's disk from filling up
 	changes       *commit.StateChangeNotifier // notifies components when the replicated state changes
 	changedRuns   *index.ChangeTracker        // tracks changed runs for the API's summaries
@@ -86,7 +86,7 @@ type App struct {
 	compactor     output.Compactor            // frees the space of deleted output
 	gateways      *ingest.Gateways            // the URLs at which wrappers reach the nodes
 	launchKeys    *ingest.LaunchKeys          // the keys behind the secrets that wrappers get
-	localStandbys *waiting.LocalRegistry      // standby (idle) wrappers connected to this node's gateway
+	localStandbys *standby.LocalRegistry      // standby (idle) wrappers connected to this node's gateway
 
 	// caughtUp is set once this node has applied all entries that were committed before it started.
 	caughtUp atomic.Bool
@@ -95,7 +95,7 @@ type App struct {
 	leaderTerm      atomic.Uint64            // the term in which this node leads, or 0
 	committer       *commit.Committer        // commits commands to the replicated state
 	ingest          *ingest.Leader           // handles wrapper requests that gateways forward
-	clusterStandbys *waiting.LeaderRegistry  // tracks which node each standby wrapper is connected to
+	clusterStandbys *standby.LeaderRegistry  // tracks which node each standby wrapper is connected to
 	admitter        *member.Admitter         // admits and removes members
 	clocks          *health.ClockSkewMonitor // compares the nodes' clocks
 	stateChecker    *statecheck.Checker      // hashes the state, for comparison with the other nodes
@@ -107,7 +107,7 @@ type App struct {
 	members    *member.ClusterAdmin
 	backups    *backup.Backups
 
-	salt   *salt.Connections // this node's connections to machines
+	salt   *launchers.Connections // this node's connections to machines
 	doctor *doctor.Doctor
 
 	deletionWarner retention.HistoryDeletionWarner
@@ -230,7 +230,7 @@ func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
 	}
 	a.caughtUp.Store(true)
 	sleep.NotifyNonBlocking(a.settings.changed)
-	return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
+	return a.files.TrackActive(ctx, func() *model.Revision { return a.state.View().Revision() })
 }
 
 // checkKeyFile stops a node that lacks the key of some runs, so that their wrappers use the other nodes. The only node
@@ -292,8 +292,8 @@ func (a *App) Close() error {
 
 // newEventForwarder returns the component that delivers events to the configured search servers and notification
 // channels.
-func (a *App) newEventForwarder() *documents.EventForwarder {
-	return &documents.EventForwarder{
+func (a *App) newEventForwarder() *delivery.EventForwarder {
+	return &delivery.EventForwarder{
 		Cluster: a.membership.ClusterID,
 		Node:    a.opts.Node.Name,
 		State:   a.state,
@@ -305,9 +305,9 @@ func (a *App) newEventForwarder() *documents.EventForwarder {
 }
 
 // newOutageReporter returns the component that notifies users when this node has no leader.
-func (a *App) newOutageReporter() *documents.OutageReporter {
+func (a *App) newOutageReporter() *delivery.OutageReporter {
 	const maxContactAge = 5 * time.Second
-	return &documents.OutageReporter{
+	return &delivery.OutageReporter{
 		Forwarder: a.newEventForwarder(),
 		IsMember:  a.membership.IsServing(),
 		HasLeader: func() bool {
@@ -319,9 +319,9 @@ func (a *App) newOutageReporter() *documents.OutageReporter {
 }
 
 // newDiskFailureReporter returns the component that notifies users when this node stops because of its disk.
-func (a *App) newDiskFailureReporter() *documents.DiskFailureReporter {
+func (a *App) newDiskFailureReporter() *delivery.DiskFailureReporter {
 	hasLeader := a.newOutageReporter().HasLeader
-	return &documents.DiskFailureReporter{
+	return &delivery.DiskFailureReporter{
 		Forwarder: a.newEventForwarder(),
 		IsWorking: func() bool {
 			free, total := a.diskGuard.Free()

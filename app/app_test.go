@@ -12,7 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 

@@ -3,9 +3,9 @@ package app
 import (
 	"log/slog"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // recordStateChange takes note of the changes that one log entry made to the replicated state. The state machine calls
@@ -50,7 +50,7 @@ func (a *App) notifyComponents(change fsm.Change) {
 
 // sendKillsToWrappers asks the wrappers of the given targets to kill their commands. It reaches only the wrappers that
 // are connected to this node.
-func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
+func (a *App) sendKillsToWrappers(refs []model.TargetRef) {
 	view := a.state.View()
 	for _, ref := range refs {
 		// Use the job's own grace period, or the cluster's default if the run is no longer known.
@@ -68,9 +68,9 @@ func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
 //
 // A wrapper misses the original request if it was reconnecting at the time, or if this node learned of the kill only
 // from a snapshot.
-func (a *App) resendPendingKills(liveTargets []saltpeter.TargetRef) {
+func (a *App) resendPendingKills(liveTargets []model.TargetRef) {
 	view := a.state.View()
-	var kills []saltpeter.TargetRef
+	var kills []model.TargetRef
 	for _, ref := range liveTargets {
 		if t, ok := view.Target(ref); ok && t.Killing {
 			kills = append(kills, ref)

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/configsync"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -17,13 +17,13 @@ func TestLogLevelFollowsDebugSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newStandaloneApp(t)
 		node.app.opts.Level, node.app.scheduler = new(slog.LevelVar), scheduler.New(scheduler.Options{})
-		node.app.files = new(files.Files)
+		node.app.files = new(configsync.Files)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
 		go func() { _ = node.app.changes.Deliver(ctx, node.app.notifyComponents) }()
 		for _, debug := range []bool{true, false} {
-			settings := saltpeter.DefaultSettings()
+			settings := model.DefaultSettings()
 			settings.Debug = debug
 			text, err := json.Marshal(settings)
 			if err != nil {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 const (
@@ -24,7 +24,7 @@ func (a *App) requestCheckpoint(ctx context.Context) bool {
 	if !a.state.View().RulesActive(fsm.CodeRules6) {
 		return false
 	}
-	_, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, saltpeter.Actor{}, &fsm.Checkpoint{})
+	_, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, model.Actor{}, &fsm.Checkpoint{})
 	return err == nil
 }
 

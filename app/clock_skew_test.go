@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // withTickingCluster runs test on a cluster with a job that is due every second. There is no launcher, so every tick is
@@ -168,8 +168,8 @@ func TestClockFarAheadDeletesNoHistory(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		var runNums []uint64
 		for range 5 {
-			r, err := tc.leader().apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
-				saltpeter.StartRequest{Job: "j"})
+			r, err := tc.leader().apiBackend.Start(tc.t.Context(), model.Actor{Name: "ann"},
+				model.StartRequest{Job: "j"})
 			if err != nil {
 				tc.t.Fatal(err)
 			}

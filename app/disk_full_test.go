@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A leader that is low on disk space accepts everything except output. Updates that are numbered after the deferred
@@ -18,9 +18,9 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 	free.Store(diskSize)
 	adjust := func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return free.Load(), diskSize } }
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
-		report := func(updates ...saltpeter.Update) saltpeter.ReportResponse {
+		report := func(updates ...model.Update) model.ReportResponse {
 			f.t.Helper()
-			got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{
+			got, err := f.leader().ingest.Report(f.t.Context(), []model.Report{
 				{Ref: f.activeRun, Nonce: nonceOf(f.activeRun), Updates: updates},
 			})
 			if err != nil {
@@ -29,11 +29,11 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 			return got[0]
 		}
 		next := f.nextSeq
-		output := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: next, Data: []byte("x")}
+		output := model.Update{Kind: model.UpdateOutput, Seq: next, Data: []byte("x")}
 		free.Store(1 << 20)
 		time.Sleep(2 * time.Second)
-		remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "said once"}
-		result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}
+		remark := model.Update{Kind: model.UpdateRemark, Text: "said once"}
+		result := model.Update{Kind: model.UpdateResult, Seq: next + 1}
 		if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
 			f.t.Errorf("disk full: response = %+v, want the output and result deferred", got)
 		}
@@ -47,7 +47,7 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 		}
 		free.Store(1 << 20)
 		time.Sleep(2 * time.Second)
-		if got := report(saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
+		if got := report(model.Update{Kind: model.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
 			f.t.Errorf("disk full: response = %+v, want the result accepted", got)
 		}
 	})
@@ -83,8 +83,8 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 		f.assertCanLose(0) // the old leader would accept no output if it had to lead again
 		term := newLeader.node.Status().Term
 		f.writeOutput(f.activeRun, 1000)
-		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
-		if got, _ := newLeader.state.View().Target(f.activeRun); got.State != saltpeter.OK {
+		f.report(f.activeRun, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
+		if got, _ := newLeader.state.View().Target(f.activeRun); got.State != model.OK {
 			f.t.Errorf("target = %+v, want state OK", got)
 		}
 

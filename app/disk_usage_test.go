@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // outputBytesOnDisk returns the total size of a node's output segment files.
@@ -52,7 +52,7 @@ func TestOutputTotalLimitsDiskUsage(t *testing.T) {
 	}
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		f.setOutputTotal("1MiB")
-		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+		f.report(f.activeRun, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
 		for round := range rounds {
 			if round == rounds/2 {
 				f.start(f.lateNode)
@@ -62,7 +62,7 @@ func TestOutputTotalLimitsDiskUsage(t *testing.T) {
 				ref := f.startRun(fmt.Sprint("load", round, i))
 				f.nextSeq = 1
 				f.writeOutput(ref, 10*segment/3)
-				f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+				f.report(ref, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
 			}
 			time.Sleep(time.Until(next))
 		}

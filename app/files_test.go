@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -28,7 +28,7 @@ func TestReload(t *testing.T) {
 			t.Helper()
 			tc.writeConfig(leader.membership.NodeID, text)
 			start := time.Now()
-			got, err := other.apiBackend.Reload(tc.t.Context(), saltpeter.Actor{Name: "ann"}, force)
+			got, err := other.apiBackend.Reload(tc.t.Context(), model.Actor{Name: "ann"}, force)
 			if elapsed := time.Since(start); err != nil || got.Node != leader.opts.Node.Name || elapsed > time.Second {
 				t.Fatalf("Reload = %+v, %v after %s, want the leader's response within 1s", got, err, elapsed)
 			}
@@ -84,7 +84,7 @@ func TestReloadRefusesTypoInActiveKey(t *testing.T) {
 			tc.writeConfig(leader.membership.NodeID, "saltpeter_config: {launcher: local, auth: none}\n"+
 				"k: {schedule: '0 0 1 1 *', targets: m1, command: 'true', "+key+": 5h}\n")
 			const force = false
-			got, err := leader.apiBackend.Reload(tc.t.Context(), saltpeter.Actor{Name: "ann"}, force)
+			got, err := leader.apiBackend.Reload(tc.t.Context(), model.Actor{Name: "ann"}, force)
 			if want := key == "timeout"; err != nil || got.InForce != want {
 				t.Fatalf("Reload with the key %s = %+v, %v, want InForce %t", key, got, err, want)
 			}

@@ -3,17 +3,17 @@ package app
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
-	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/configsync"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newPeerHandlers returns the table that maps each kind of request between nodes to its handler.
 func (a *App) newPeerHandlers() peer.Handlers {
-	pusher := files.Pusher{Files: a.files, Peers: a.peers, State: a.state}
+	pusher := configsync.Pusher{Files: a.files, Peers: a.peers, State: a.state}
 	onLeader := map[peer.LeaderKind]peer.LeaderHandler{
 		peer.Hello:              peer.NewLeaderHandler(a.ingest.Hello),
 		peer.Start:              peer.NewLeaderHandler(a.ingest.Start),
@@ -49,7 +49,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 	return peer.NewHandlers(onLeader, onEveryNode)
 }
 
-func (a *App) confirmRunning(_ context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
+func (a *App) confirmRunning(_ context.Context, refs []model.TargetRef) (struct{}, error) {
 	a.scheduler.ConfirmRunning(refs)
 	return struct{}{}, nil
 }

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestNewRequiresKeyFileWithJoin(t *testing.T) {
 	dir, node := setUpNode(t, "--join", unreachableAddr)
 	node.KeyFile = ""
 	_, err := New(Options{Node: node})
-	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConfig ||
+	if e, ok := errors.AsType[*model.Error](err); !ok || e.Code != model.CodeConfig ||
 		!strings.Contains(e.Hint, "--key-file") {
 		t.Fatalf("New = %v, want CodeConfig with a --key-file hint", err)
 	}

@@ -7,13 +7,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/app/commit"
-	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/configsync"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // housekeepingInterval is how often the leader checks whether to delete old history or compact storage.
@@ -105,7 +105,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		return ignoreLeadershipLoss(ctx, err)
 	}
 
-	filesCluster := files.ClusterLeadership{
+	filesCluster := configsync.ClusterLeadership{
 		Leadership: leadership,
 		Members:    a.node.Members,
 		Roster:     a.roster,
@@ -207,7 +207,7 @@ func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	lostLeadership := errors.Is(err, cluster.ErrNotLeader) || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
+	lostLeadership := errors.Is(err, cluster.ErrNotLeader) || model.CodeOf(err) == model.CodeNoLeader
 	if lostLeadership || ctx.Err() != nil {
 		<-ctx.Done() // the cluster cancels ctx when it notices the loss
 		return nil   //nolint:nilerr // losing leadership is not a failure

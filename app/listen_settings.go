@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // listenFile is the file in the data directory that stores the listenSettings that the node last used.
@@ -33,7 +33,7 @@ type bindAddress struct {
 	Port int    `json:"port"`
 }
 
-func listenSettingsOf(s *saltpeter.Settings) listenSettings {
+func listenSettingsOf(s *model.Settings) listenSettings {
 	return listenSettings{
 		APIOpen: s.APIWS,
 		API:     bindAddress{s.APIBind, s.APIPort},
@@ -43,7 +43,7 @@ func listenSettingsOf(s *saltpeter.Settings) listenSettings {
 }
 
 func (l listenSettings) addresses(node *config.Node) config.ListenerAddresses {
-	return config.ListenAddresses(*node, saltpeter.Settings{
+	return config.ListenAddresses(*node, model.Settings{
 		APIWS: l.APIOpen, APIBind: l.API.Host, APIPort: l.API.Port,
 		WrapperBind: l.Wrapper.Host, WrapperPort: l.Wrapper.Port,
 	})
@@ -62,7 +62,7 @@ func (a *App) chooseListenSettings() listenSettings {
 		candidates = append(candidates, last)
 	}
 	if a.files.IsPushed() { // nobody can correct these settings while the node is down
-		candidates = append(candidates, listenSettingsOf(new(saltpeter.DefaultSettings())))
+		candidates = append(candidates, listenSettingsOf(new(model.DefaultSettings())))
 	}
 
 	chosen := a.firstUsableAddresses(candidates)

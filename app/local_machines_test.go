@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -27,15 +27,15 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
-		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
-			saltpeter.StartRequest{Job: "j"})
+		run, err := leader.apiBackend.Start(tc.t.Context(), model.Actor{Name: "ann"},
+			model.StartRequest{Job: "j"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
 		got, _ := leader.state.View().FindTarget(run.Num, "local-1")
 		want := "sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name
-		if got.State != saltpeter.NotStarted || !strings.HasPrefix(got.Text, want) {
+		if got.State != model.NotStarted || !strings.HasPrefix(got.Text, want) {
 			t.Errorf("target is %v %q after 2s, want not started with %q", got.State, got.Text, want)
 		}
 		for _, name := range nodeNames {
@@ -109,18 +109,18 @@ func TestPickFromLargeFleetRespectsMaintenance(t *testing.T) {
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second) // fake time
-		leader, ctx, actor := tc.leader(), tc.t.Context(), saltpeter.Actor{Name: "ann"}
-		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-*", Pattern: true}
+		leader, ctx, actor := tc.leader(), tc.t.Context(), model.Actor{Name: "ann"}
+		window := model.Window{Scope: model.ScopeMachine, Name: "db-*", Pattern: true}
 		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil {
 			tc.t.Fatal(err)
 		}
-		run, err := leader.apiBackend.Start(ctx, actor, saltpeter.StartRequest{Job: "j"})
+		run, err := leader.apiBackend.Start(ctx, actor, model.StartRequest{Job: "j"})
 		if err != nil {
 			tc.t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
 		got := map[string]int{}
-		leader.state.View().TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
+		leader.state.View().TargetsOf(run.Num, 0, func(target model.Target) bool {
 			group, _, _ := strings.Cut(target.Machine, "-")
 			got[group+" "+target.State.String()]++
 			return true

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/app/launchers"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -123,7 +123,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 					t.Errorf("%s: up = %v %v %v, want only db07 up", name, *up[0].Up, *up[1].Up, *up[2].Up)
 				}
 				_, err = backend.Match(context.Background(), "nodegroup", []string{"none"}, false)
-				if saltpeter.CodeOf(err) != saltpeter.CodeConfig ||
+				if model.CodeOf(err) != model.CodeConfig ||
 					!strings.Contains(err.Error(), "unknown nodegroup") {
 					t.Errorf("%s: error = %v, want CodeConfig for an unknown nodegroup", name, err)
 				}
@@ -136,7 +136,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 			}
 			masters["b"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 			_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+			if model.CodeOf(err) != model.CodeUnavailable {
 				t.Errorf("Match with no working master = %v, want CodeUnavailable", err)
 			}
 		})
@@ -145,7 +145,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 func TestMatchWithoutMaster(t *testing.T) {
 	withFleetCluster(t, nil, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		_, err := machineBackendOf(tc.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
+		if model.CodeOf(err) != model.CodeUnavailable ||
 			!strings.Contains(err.Error(), "no node runs on a Salt master") {
 			t.Errorf("Match = %v, want CodeUnavailable because no node is on a master", err)
 		}
@@ -162,15 +162,15 @@ func TestRunOnUnknownSimulatedMachineFails(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second) // wait for the configuration to become active
 		leader := tc.leader()
-		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
-			saltpeter.StartRequest{Job: "j"})
+		run, err := leader.apiBackend.Start(tc.t.Context(), model.Actor{Name: "ann"},
+			model.StartRequest{Job: "j"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
 		ended, _ := leader.state.View().Run(run.Num)
-		ghost, _ := leader.state.View().Target(saltpeter.TargetRef{Run: run.Num})
-		if ended.State != saltpeter.RunFailed || ghost.Machine != "ghost" || ghost.State != saltpeter.Unreachable ||
+		ghost, _ := leader.state.View().Target(model.TargetRef{Run: run.Num})
+		if ended.State != model.RunFailed || ghost.Machine != "ghost" || ghost.State != model.Unreachable ||
 			ghost.Code != 255 {
 			t.Errorf("run is %s with target %+v, want failed with ghost unreachable (255)", ended.State, ghost)
 		}
@@ -181,9 +181,9 @@ func TestMatchWithLocalLauncher(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(15 * time.Second) // wait for the configuration to become active
 		backend := machineBackendOf(tc.leader())
-		simulated := salt.LocalMachines(tc.leader().state.View().Settings())
+		simulated := launchers.LocalMachines(tc.leader().state.View().Settings())
 		got, err := backend.Match(context.Background(), "list", []string{simulated[0], "ghost"}, true)
-		if err != nil || got.Launcher != saltpeter.LauncherLocal || got.Unknown != 1 || len(got.Machines) != 2 {
+		if err != nil || got.Launcher != model.LauncherLocal || got.Unknown != 1 || len(got.Machines) != 2 {
 			t.Fatalf("Match = %+v, %v, want 2 local machines, 1 of them unknown", got, err)
 		}
 		for _, m := range got.Machines {
@@ -192,7 +192,7 @@ func TestMatchWithLocalLauncher(t *testing.T) {
 			}
 		}
 		_, err = backend.Match(context.Background(), "grain", []string{"a:b"}, false)
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Hint == "" {
+		if e, ok := errors.AsType[*model.Error](err); !ok || e.Hint == "" {
 			t.Errorf("Match by grain = %v, want an error with a hint", err)
 		}
 	})
@@ -209,7 +209,7 @@ func TestMatchJobOnAnyNode(t *testing.T) {
 					m.UncachedOn = []string{"n-a", "n-b"}
 				})
 			}
-			job := &saltpeter.Job{Name: "j", TargetType: "grain", Targets: []string{"role:db"}}
+			job := &model.Job{Name: "j", TargetType: "grain", Targets: []string{"role:db"}}
 			for _, name := range nodeNames {
 				matched, err := tc.nodes[name].salt.MatchJob(context.Background(), job, false)
 				if got := machineNames(&matched); err != nil || !slices.Equal(got, []string{"db07", "db19"}) {

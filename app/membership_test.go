@@ -16,13 +16,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	"github.com/syscollective/saltpeter/internal/uuid"
@@ -91,7 +91,7 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	if a.membership.Standing != member.Waiting || a.node.Status().LastIndex != 0 {
 		t.Fatalf("membership = %+v, status %+v, want waiting with an empty log", a.membership, a.node.Status())
 	}
-	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict ||
+	if _, err := a.membership.Init(t.Context(), false); model.CodeOf(err) != model.CodeConflict ||
 		!strings.Contains(err.Error(), unreachableAddr+" does not answer") {
 		t.Fatalf("Init with an unreachable join address = %v, want CodeConflict naming it", err)
 	}
@@ -128,7 +128,7 @@ func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {
 		t.Fatalf("membership = %+v, members %+v, want clustered with no members yet", a.membership, a.node.Members())
 	}
-	if got, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if got, err := a.membership.Init(t.Context(), true); model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("Init = %q, %v, want CodeConflict", got, err)
 	}
 }
@@ -145,7 +145,7 @@ func TestNewRejectsMemberWithLostLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := New(Options{Node: node})
-	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "log of this node is gone") ||
+	if e, ok := errors.AsType[*model.Error](err); !ok || !strings.Contains(e.Message, "log of this node is gone") ||
 		!strings.Contains(e.Hint, "spctl cluster remove n") {
 		t.Fatalf("New = %v, want a lost-log error with a hint to remove the node", err)
 	}
@@ -160,11 +160,11 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 	if a.membership.IsServing() || a.listeners.wrapper != nil {
 		t.Fatal("a removed node serves wrappers")
 	}
-	if _, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := a.membership.Init(t.Context(), true); model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("Init = %v, want CodeConflict", err)
 	}
-	_, err := a.members.Leave(t.Context(), saltpeter.Actor{}, false)
-	if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	_, err := a.members.Leave(t.Context(), model.Actor{}, false)
+	if model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("leave: error = %v, want CodeConflict", err)
 	}
 }
@@ -320,7 +320,7 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 			t.Helper()
 			rec := leader.roster.Lookup(follower)
 			rec.Log = index
-			_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{},
+			_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, model.Actor{},
 				&fsm.SetNode{Node: rec})
 			if err != nil {
 				t.Fatal(err)
@@ -330,7 +330,7 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 		recordLogIndex(leader.node.Status().AppliedIndex + 1000)
 		tc.stop(tc.followers()[0])
 		_, err := New(tc.nodeOptions(follower))
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") ||
+		if e, ok := errors.AsType[*model.Error](err); !ok || !strings.Contains(e.Message, "an older copy") ||
 			!strings.Contains(e.Hint, "spctl cluster remove n-"+follower) {
 			t.Fatalf("New = %v, want an older-copy error with a hint to remove the node", err)
 		}

@@ -5,15 +5,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/jobmetrics"
 	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/app/metric"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/jobmetrics"
-	"github.com/syscollective/saltpeter/internal/metric"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // Most of these metrics describe the replicated state, and every node exports them from its own copy. Only the leader
@@ -64,7 +64,7 @@ func (own backlogCollector) Collect(out chan<- prometheus.Metric) {
 // stateMetricsCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.
 type stateMetricsCollector struct {
 	state      *fsm.Store
-	problems   func() []saltpeter.Problem // returns the problems in this node's configuration files
+	problems   func() []model.Problem // returns the problems in this node's configuration files
 	claimStats *health.ClaimStats
 	wallClock  func() time.Time
 }
@@ -105,7 +105,7 @@ func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metr
 		out <- metric.Gauge(channelWorkingDesc, working, channel)
 	}
 	for _, reader := range readers {
-		if saltpeter.IsChannelReader(reader.Name) || reader.Name == saltpeter.ReaderHeartbeat {
+		if model.IsChannelReader(reader.Name) || reader.Name == model.ReaderHeartbeat {
 			continue // not a search server
 		}
 		out <- metric.Gauge(readerLagDesc, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
@@ -116,13 +116,13 @@ func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metr
 
 // channelHealthGauges returns a gauge value for each notification channel, by name. The value is 0 if delivery to the
 // channel is failing, and 1 otherwise.
-func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
+func channelHealthGauges(readers []model.FeedReader) map[string]float64 {
 	gauges := make(map[string]float64)
 	for _, reader := range readers {
-		if !saltpeter.IsChannelReader(reader.Name) {
+		if !model.IsChannelReader(reader.Name) {
 			continue
 		}
-		channel := saltpeter.ChannelOfReader(reader.Name)
+		channel := model.ChannelOfReader(reader.Name)
 		// A channel can have two readers, one for alerts and one for job output. It works only if both do.
 		if reader.Problem != "" {
 			gauges[channel] = 0
@@ -137,7 +137,7 @@ func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 // up to date. nextEventNum is the reader's position in the feed.
 func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
 	feed := output.NewFeed(c.state, nil) // a change notifier is needed only to wait for new events
-	err := feed.Events(nextEventNum, func(e saltpeter.Event) bool {
+	err := feed.Events(nextEventNum, func(e model.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
 		return false // look only at the first event
 	})

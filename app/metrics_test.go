@@ -8,22 +8,22 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestStateMetricsCollector(t *testing.T) {
 	start := time.Now().Truncate(time.Second)
 	node := newStandaloneApp(t)
-	problems := func() []saltpeter.Problem {
-		return []saltpeter.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
+	problems := func() []model.Problem {
+		return []model.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
 	}
 	node.Activate(apptest.NewJob("backup"), apptest.NewJob("idle"))
-	run := node.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
-	node.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunNoTargets})
+	run := node.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
+	node.MustApply(&fsm.EndRun{Run: run.Run, State: model.RunNoTargets})
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(stateMetricsCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
 	got := gatherMetrics(t, registry)
@@ -63,17 +63,17 @@ func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	store := apptest.NewStoreWithRules(t, fsm.CodeRules4)
 	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
 	for job, code := range map[string]int{"bad": 1, "good": 0} {
-		run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run
+		run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run
 		store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m"}})
 		launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
-		ref, nonce := saltpeter.TargetRef{Run: run}, saltpeter.Nonce{1}
-		wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}
-		store.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
-		result := []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1, Code: code}}
-		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
+		ref, nonce := model.TargetRef{Run: run}, model.Nonce{1}
+		wrapper := model.WrapperInfo{Launch: launch.ID, Machine: "m"}
+		store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
+		result := []model.Update{{Kind: model.UpdateResult, Seq: 1, Code: code}}
+		store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 	}
 	registry := prometheus.NewRegistry()
-	noProblems := func() []saltpeter.Problem { return nil }
+	noProblems := func() []model.Problem { return nil }
 	registry.MustRegister(stateMetricsCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
 	if _, ok := gatherMetrics(t, registry)[success+"bad"]; ok {
 		t.Error("the last success is exported before the cluster tracks it")
@@ -118,11 +118,11 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 }
 
 func TestChannelWorksOnlyIfBothReadersWork(t *testing.T) {
-	got := channelHealthGauges([]saltpeter.FeedReader{
-		{Name: saltpeter.ReaderHeartbeat},
-		{Name: saltpeter.ReaderOfChannel("a"), Problem: "down"}, {Name: saltpeter.OutputReaderOfChannel("a")},
-		{Name: saltpeter.ReaderOfChannel("b")}, {Name: saltpeter.OutputReaderOfChannel("b"), Problem: "down"},
-		{Name: saltpeter.ReaderOfChannel("c")}, {Name: saltpeter.OutputReaderOfChannel("c")},
+	got := channelHealthGauges([]model.FeedReader{
+		{Name: model.ReaderHeartbeat},
+		{Name: model.ReaderOfChannel("a"), Problem: "down"}, {Name: model.OutputReaderOfChannel("a")},
+		{Name: model.ReaderOfChannel("b")}, {Name: model.OutputReaderOfChannel("b"), Problem: "down"},
+		{Name: model.ReaderOfChannel("c")}, {Name: model.OutputReaderOfChannel("c")},
 	})
 	if want := map[string]float64{"a": 0, "b": 0, "c": 1}; !maps.Equal(got, want) {
 		t.Errorf("gauges = %v, want %v", got, want)

@@ -6,9 +6,9 @@ import (
 	"net"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // openNodePort opens the port on which other nodes connect to this one, and fills in the network fields of cfg. If no
@@ -81,7 +81,7 @@ func (a *App) checkNodePortAvailable() error {
 
 	ln, err := a.listenTCP("node", a.listenAddrs.Node)
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).
+		return model.Errorf(model.CodeConflict, "can't open the node port: %w", err).
 			WithHint("set --bind or --node-port")
 	}
 	return ln.Close()

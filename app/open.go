@@ -12,25 +12,25 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/app/backup"
 	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/configsync"
 	"github.com/syscollective/saltpeter/app/doctor"
-	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/ingest"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
-	"github.com/syscollective/saltpeter/app/waiting"
+	"github.com/syscollective/saltpeter/app/standby"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/dnscache"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
+	"github.com/syscollective/saltpeter/internal/sys/dnscache"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -46,7 +46,7 @@ func (a *App) open() error {
 	defer startup.stop()
 
 	onProgress := func(percent int) { startup.percentRead.Store(int32(percent)) }
-	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"), onProgress)
+	a.files = configsync.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"), onProgress)
 	a.settings.listen = a.chooseListenSettings()
 	a.listenAddrs = a.settings.listen.addresses(&a.opts.Node)
 	startup.switchAddresses(a.listenAddrs, a.files.StartSettings())
@@ -137,7 +137,7 @@ func (a *App) checkSegmentDirs() error {
 			continue
 		}
 		if stored, _ := cluster.InspectDataDir(filepath.Join(dataDir, "raft"), a.membership.NodeID); stored.Alone {
-			return saltpeter.Errorf(saltpeter.CodeNotFound,
+			return model.Errorf(model.CodeNotFound,
 				"%s is missing, empty or unreadable, and no other node has a copy", filepath.Join(dataDir, dir)).
 				WithHint("mount it or put it back; to give up its content instead, run: saltpeter recover")
 		}
@@ -176,7 +176,7 @@ func (a *App) createStateMachine() {
 		hooks.Machine(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
-	a.files.Definition = func(d saltpeter.Digest) (*saltpeter.Job, bool) { return a.state.View().Definition(d) }
+	a.files.Definition = func(d model.Digest) (*model.Job, bool) { return a.state.View().Definition(d) }
 
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
@@ -310,7 +310,7 @@ func (a *App) createPeerComponents() error {
 		},
 	}
 
-	a.salt = salt.New(salt.Options{
+	a.salt = launchers.New(launchers.Options{
 		Node:      nodeCfg,
 		ClusterID: a.membership.ClusterID,
 		Own:       localMaster,
@@ -328,12 +328,12 @@ func (a *App) createPeerComponents() error {
 	})
 
 	// Standby wrappers are idle processes that wait on machines for a command. Tell reports them to the leader.
-	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{
+	a.localStandbys = standby.NewLocalRegistry(standby.LocalRegistryOptions{
 		Node:   a.membership.NodeID,
 		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
 		Log:    a.log.With("component", "waiting"),
-		Tell: func(ctx context.Context, update waiting.StandbyListUpdate) (waiting.UpdateResponse, error) {
-			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
+		Tell: func(ctx context.Context, update standby.StandbyListUpdate) (standby.UpdateResponse, error) {
+			return peer.AskLeader[standby.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
 		},
 	})
 	return nil
@@ -358,11 +358,11 @@ func (a *App) createLeaderComponents() {
 	a.clocks = &health.ClockSkewMonitor{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks, Cluster: a.statusOnLeader})
 
-	a.clusterStandbys = &waiting.LeaderRegistry{
+	a.clusterStandbys = &standby.LeaderRegistry{
 		Ask: a.fetchStandbyWrappers,
 		Log: a.log.With("component", "waiting"),
 		// HandAt delivers a launch to the standby wrappers that are connected to the given node.
-		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
+		HandAt: func(ctx context.Context, node string, dispatch standby.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
 		Came:             func(machines []string) { a.scheduler.StandbysConnected(machines) },
@@ -458,7 +458,7 @@ func (a *App) createAPIComponents() {
 		Wall:    a.wallClock,
 		Log:     a.log,
 	}
-	a.backups.FileSettings = func() saltpeter.Settings {
+	a.backups.FileSettings = func() model.Settings {
 		if valid := a.files.LatestValid(); valid != nil {
 			return valid.Settings
 		}

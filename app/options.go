@@ -9,12 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/member"
-	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
@@ -68,7 +68,7 @@ type Hooks struct {
 	// Gossip replaces the gossip layer. If Gossip is nil and Listen is set, the node does not gossip.
 	Gossip member.Gossip
 	// Salt replaces the Salt master that would be detected on this host.
-	Salt salt.Master
+	Salt launchers.Master
 
 	// Each of the remaining hooks can change a component's options, or wrap the component.
 	Machine  func(*fsm.Options)                                        // changes the state machine's options

@@ -11,18 +11,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/pythonapi"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/app/internal/reach"
-	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/app/launchers"
+	"github.com/syscollective/saltpeter/app/launchers/local"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/launcher/local"
-	"github.com/syscollective/saltpeter/pythonapi"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/ui"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
@@ -36,7 +36,7 @@ func (a *App) openPorts() (err error) {
 		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
 			return fmt.Errorf("open wrapper port: %w", err)
 		}
-		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
+		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == model.LauncherLocal
 		// Record the URL at which wrappers reach this node.
 		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
 	}
@@ -95,7 +95,7 @@ func (a *App) createAPIServer(socketGroupID int) error {
 		Now:         a.wallClock,
 		Touched:     a.changedRuns,
 		DigestKey:   a.keyring.DigestKey(),
-		ShowProblem: func(p saltpeter.Problem) string { return config.Format([]saltpeter.Problem{p}) },
+		ShowProblem: func(p model.Problem) string { return config.Format([]model.Problem{p}) },
 		Metrics:     promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
 		Pages:       ui.Pages(a.log.With("component", "ui")),
 		ProblemPage: ui.ProblemPage(a.log.With("component", "ui")),
@@ -144,7 +144,7 @@ func (a *App) newCertificateMetrics() []prometheus.Collector {
 }
 
 // apiTLSFiles returns the paths of the API's certificate and key, or nil if the cluster issues it.
-func apiTLSFiles(settings *saltpeter.Settings) *api.TLSFiles {
+func apiTLSFiles(settings *model.Settings) *api.TLSFiles {
 	if settings.APITLSCert == "" {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (a *App) newReachRecorder() *reach.Recorder {
 		URLs:          a.gateways.All,
 		HasStableLink: a.node.HasStableLink,
 		Propose: func(ctx context.Context, cmd fsm.Command) {
-			if _, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, saltpeter.Actor{}, cmd); err != nil {
+			if _, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, model.Actor{}, cmd); err != nil {
 				a.log.Warn("record which nodes a machine reaches", "err", err)
 			}
 		},
@@ -201,13 +201,14 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 
 	// A machine that this host simulates proves its identity with a local key. That key either comes from the
 	// keyring (Derived), or from a file that an older version wrote (Made). Real machines use their Salt keys.
+	keysDir := local.KeysDir(launchers.LocalStateDir(&a.opts.Node), a.membership.ClusterID)
 	localKeys := wsgateway.LocalMachineKeys{
-		Made: wsgateway.NewFileKeyVerifier(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
+		Made: wsgateway.NewFileKeyVerifier(keysDir),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		},
 	}
-	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
+	settings := func() *model.Settings { return a.state.View().Settings() }
 	saltKeys := wsgateway.NewSaltKeyVerifier(a.salt.Keys)
 	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.waitForBarrier), localKeys, saltKeys)
 }

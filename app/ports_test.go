@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
@@ -17,7 +17,7 @@ func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenUnixSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := listenUnixSocket(path, 0); model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("listen on a socket in use = %v, want CodeConflict", err)
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false)
@@ -36,7 +36,7 @@ func TestListenSocketKeepsRegularFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenUnixSocket(path, 0); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := listenUnixSocket(path, 0); model.CodeOf(err) != model.CodeConflict {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "precious" {
@@ -73,7 +73,7 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
 			t.Fatalf("configured wrapper port = %d, want 7777", got)
 		}
-		urls := leader.gateways.URLsForJob(&saltpeter.Job{ServerHost: "lb"})
+		urls := leader.gateways.URLsForJob(&model.Job{ServerHost: "lb"})
 		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
 			t.Errorf("gateway URLs = %q, want the old port until a restart", urls)
 		}

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // configWithJobs returns configuration files with the given jobs, none of which becomes due during a test.
@@ -34,7 +34,7 @@ func TestPushConfig(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		leader, other := tc.leader().membership.NodeID, tc.nodes[tc.followers()[0]]
-		ann := saltpeter.Actor{Name: "ann"}
+		ann := model.Actor{Name: "ann"}
 		push := func(from uint64, dryRun bool, jobs ...string) (api.ConfigPushed, error) {
 			return other.apiBackend.PushConfig(tc.t.Context(), ann, api.ConfigPush{
 				Files: configWithJobs(jobs...), From: from, DryRun: dryRun,
@@ -51,8 +51,8 @@ func TestPushConfig(t *testing.T) {
 		}
 		for _, dryRun := range []bool{true, false} {
 			_, err := push(1, dryRun, "j", "l")
-			e, _ := err.(*saltpeter.Error)
-			if e == nil || e.Code != saltpeter.CodeConflict ||
+			e, _ := err.(*model.Error)
+			if e == nil || e.Code != model.CodeConflict ||
 				!strings.HasSuffix(e.Message, "they would add l; remove k") ||
 				!strings.Contains(e.Hint, "the changes since revision 1: remove k") {
 				t.Errorf("push from an old revision = %+v, want CodeConflict listing the changes", err)
@@ -73,7 +73,7 @@ func TestPushConfig(t *testing.T) {
 			}
 		}
 		_, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.HasSuffix(err.Error(), "would remove k") {
+		if model.CodeOf(err) != model.CodeConflict || !strings.HasSuffix(err.Error(), "would remove k") {
 			t.Errorf("UseFiles from an old revision = %v, want CodeConflict about removing k", err)
 		}
 		for _, dryRun := range []bool{true, false} {
@@ -109,10 +109,10 @@ func TestPushConfigConcurrently(t *testing.T) {
 				}
 				a := tc.nodes[name]
 				wg.Go(func() {
-					got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: name},
+					got, err := a.apiBackend.PushConfig(tc.t.Context(), model.Actor{Name: name},
 						api.ConfigPush{Files: configWithJobs(jobs...), From: from})
 					activated[i] = got.InForce
-					if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+					if err != nil && model.CodeOf(err) != model.CodeConflict {
 						t.Errorf("%s: error = %v, want nil or CodeConflict", name, err)
 					}
 				})
@@ -136,17 +136,17 @@ func TestPushRejectsTypoThatRemovesJob(t *testing.T) {
 			Name: "typo.yaml", Text: "j: {shedule: never, targets: m1, command: x}\n",
 		})
 
-		_, err := tc.leader().apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+		_, err := tc.leader().apiBackend.PushConfig(tc.t.Context(), model.Actor{Name: "ann"},
 			api.ConfigPush{Files: files, From: 1})
 
-		if e, _ := err.(*saltpeter.Error); e == nil || len(e.Problems) != 1 || e.Problems[0].Path != "j.shedule" {
+		if e, _ := err.(*model.Error); e == nil || len(e.Problems) != 1 || e.Problems[0].Path != "j.shedule" {
 			t.Errorf("push = %+v, want one error at j.shedule", err)
 		}
 
-		_, err = tc.leader().apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+		_, err = tc.leader().apiBackend.PushConfig(tc.t.Context(), model.Actor{Name: "ann"},
 			api.ConfigPush{Files: files, From: 8})
 
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+		if model.CodeOf(err) != model.CodeConflict {
 			t.Errorf("push from another revision = %+v, want a conflict", err)
 		}
 	})
@@ -175,11 +175,11 @@ j:
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		push := func(p api.ConfigPush) map[string]api.ChangeDetails {
-			got, err := tc.leader().apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: "ann"}, p)
+			got, err := tc.leader().apiBackend.PushConfig(tc.t.Context(), model.Actor{Name: "ann"}, p)
 			if err != nil || !got.Valid {
 				tc.t.Fatalf("push = %+v, %v", got, err)
 			}
-			isQuoted := func(p saltpeter.Problem) bool { return strings.Contains(p.Source, "gzip") }
+			isQuoted := func(p model.Problem) bool { return strings.Contains(p.Source, "gzip") }
 			if slices.ContainsFunc(got.Problems, isQuoted) != p.ShowCommands {
 				tc.t.Errorf("problems = %+v, want the command only with ShowCommands", got.Problems)
 			}

@@ -5,9 +5,9 @@ import (
 	"os"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -58,14 +58,14 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	a, stop := startNode(t, opts)
 	await.True(t, "the files to be active", func() bool { _, ok := a.state.View().Job("j"); return ok })
-	run, err := a.apiBackend.Start(t.Context(), saltpeter.Actor{Name: "tester"},
-		saltpeter.StartRequest{Job: "j", Key: "k"})
+	run, err := a.apiBackend.Start(t.Context(), model.Actor{Name: "tester"},
+		model.StartRequest{Job: "j", Key: "k"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ref := saltpeter.TargetRef{Run: run.Num}
-	target := func(a *App) saltpeter.Target { got, _ := a.state.View().Target(ref); return got }
-	await.True(t, "the launch", func() bool { return target(a).State == saltpeter.Launched })
+	ref := model.TargetRef{Run: run.Num}
+	target := func(a *App) model.Target { got, _ := a.state.View().Target(ref); return got }
+	await.True(t, "the launch", func() bool { return target(a).State == model.Launched })
 	launch, epoch := target(a).Launch, a.state.View().Epoch()
 	stop()
 
@@ -77,18 +77,18 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 		t.Error("a join was accepted before the new epoch")
 	}
 	client := ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills}
-	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
-	request := saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1}
-	var got saltpeter.GrantResponse
+	wrapperInfo := model.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
+	request := model.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: model.Nonce{9}, Ask: 1}
+	var got model.GrantResponse
 	// Start waits for a leader, and so is the first request that the leader gets. But it waits only for seconds.
 	await.True(t, "a leader", func() bool {
 		got, err = client.Start(await.Context(t), request)
-		return saltpeter.CodeOf(err) != saltpeter.CodeNoLeader
+		return model.CodeOf(err) != model.CodeNoLeader
 	})
 	if err != nil || got.Granted {
 		t.Errorf("Start by a wrapper of the old epoch = %+v, %v, want no grant", got, err)
 	}
-	if newEpoch := a.state.View().Epoch(); newEpoch != epoch+1 || target(a).State != saltpeter.Lost {
+	if newEpoch := a.state.View().Epoch(); newEpoch != epoch+1 || target(a).State != model.Lost {
 		t.Errorf("epoch %d after %d, target %s, want the next epoch and a lost target",
 			newEpoch, epoch, target(a).State)
 	}

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A node that is shutting down tells clients to try another node, instead of reporting an internal error.
@@ -19,12 +19,12 @@ func TestClosedNodeReturnsUnavailable(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		a := tc.leader()
 		tc.stop(a.membership.NodeID)
-		actor := saltpeter.Actor{Name: "tester"}
+		actor := model.Actor{Name: "tester"}
 		_, windowErr := a.apiBackend.SetWindow(tc.t.Context(), actor,
-			saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"})
+			model.Window{Scope: model.ScopeMachine, Name: "m1"})
 		_, removeErr := a.members.Remove(tc.t.Context(), actor, "n-b", true)
 		for name, err := range map[string]error{"maintenance": windowErr, "remove": removeErr} {
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+			if model.CodeOf(err) != model.CodeUnavailable {
 				t.Errorf("%s: error = %v, want CodeUnavailable", name, err)
 			}
 		}
@@ -39,15 +39,15 @@ func TestStartReportsUnknownOutcome(t *testing.T) {
 		start := func(a *App) error {
 			ctx, cancel := context.WithTimeout(tc.t.Context(), 30*time.Second)
 			defer cancel()
-			_, err := a.apiBackend.Start(ctx, saltpeter.Actor{Name: "tester"}, saltpeter.StartRequest{Job: "j"})
+			_, err := a.apiBackend.Start(ctx, model.Actor{Name: "tester"}, model.StartRequest{Job: "j"})
 			return err
 		}
 		a := tc.leader()
 		tc.net.Isolate(a.membership.NodeID, nodeNames...)
-		if err := start(a); saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
+		if err := start(a); model.CodeOf(err) != model.CodeTimeout {
 			t.Errorf("Start on an isolated leader = %v, want CodeTimeout", err)
 		}
-		if err := start(a); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+		if err := start(a); model.CodeOf(err) != model.CodeNoLeader {
 			t.Errorf("Start without a leader = %v, want CodeNoLeader", err)
 		}
 	})
@@ -61,12 +61,12 @@ func TestTooManyMachineNamesAreRejected(t *testing.T) {
 		for i := range names {
 			names[i] = fmt.Sprintf("web-%05d.%s", i, strings.Repeat("x", 30))
 		}
-		actor := saltpeter.Actor{Name: "tester"}
+		actor := model.Actor{Name: "tester"}
 		for name, a := range tc.nodes {
-			_, startErr := a.apiBackend.Start(tc.t.Context(), actor, saltpeter.StartRequest{Job: "j", Machines: names})
+			_, startErr := a.apiBackend.Start(tc.t.Context(), actor, model.StartRequest{Job: "j", Machines: names})
 			_, killErr := a.apiBackend.Kill(tc.t.Context(), actor, 1, names)
-			if saltpeter.CodeOf(startErr) != saltpeter.CodeTooLarge ||
-				saltpeter.CodeOf(killErr) != saltpeter.CodeTooLarge {
+			if model.CodeOf(startErr) != model.CodeTooLarge ||
+				model.CodeOf(killErr) != model.CodeTooLarge {
 				t.Errorf("%s: start = %v, kill = %v, want CodeTooLarge for both", name, startErr, killErr)
 			}
 		}
@@ -101,7 +101,7 @@ func TestClientGetsNoLeaderError(t *testing.T) {
 			"snapshot": func() error { return c.SaveSnapshot(tc.t.Context(), io.Discard, false, false) },
 		} {
 			start := time.Now()
-			if err := request(); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader ||
+			if err := request(); model.CodeOf(err) != model.CodeNoLeader ||
 				time.Since(start) > 2*api.LeaderWait {
 				t.Errorf("%s: error = %v after %v, want CodeNoLeader within twice LeaderWait",
 					name, err, time.Since(start))
@@ -115,9 +115,9 @@ func TestUnadmittedNodeFailsRequestsImmediately(t *testing.T) {
 	_, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
 	_, readErr := a.apiBackend.Read(t.Context(), false)
-	_, startErr := a.apiBackend.Start(t.Context(), saltpeter.Actor{}, saltpeter.StartRequest{Job: "j"})
+	_, startErr := a.apiBackend.Start(t.Context(), model.Actor{}, model.StartRequest{Job: "j"})
 	for name, err := range map[string]error{"read": readErr, "start": startErr} {
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
+		if model.CodeOf(err) != model.CodeUnavailable ||
 			!strings.Contains(err.Error(), "not part of a cluster") {
 			t.Errorf("%s: error = %v, want CodeUnavailable for a node outside a cluster", name, err)
 		}

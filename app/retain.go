@@ -4,12 +4,12 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/internal/retention"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // historyPruner deletes old runs and their output, by proposing fsm.Retain commands. The leader creates one for each of
@@ -17,8 +17,8 @@ import (
 type historyPruner struct {
 	app            *App
 	leadership     *commit.Leadership
-	diskLimit      fsm.DiskLimit     // the most recently computed limit on stored output
-	loggedWarnings []saltpeter.Alert // the current warnings, which have already been logged
+	diskLimit      fsm.DiskLimit // the most recently computed limit on stored output
+	loggedWarnings []model.Alert // the current warnings, which have already been logged
 }
 
 // deleteExpiredHistory proposes retention commands until there is nothing left to delete.
@@ -90,7 +90,7 @@ func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 func (r *historyPruner) logNewWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
-		wasLogged := slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name })
+		wasLogged := slices.ContainsFunc(r.loggedWarnings, func(old model.Alert) bool { return old.Name == w.Name })
 		if !wasLogged {
 			r.app.log.Warn("history is being deleted early", "why", w.Text)
 		}
@@ -99,6 +99,6 @@ func (r *historyPruner) logNewWarnings() {
 }
 
 // retentionWarnings returns an alert for each reason why history is deleted early, such as a full disk.
-func (a *App) retentionWarnings() []saltpeter.Alert {
+func (a *App) retentionWarnings() []model.Alert {
 	return a.deletionWarner.Warnings(a.state.View())
 }

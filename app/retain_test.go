@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A node with a full disk joins the cluster. The other nodes keep their output, all nodes warn that it can't grow, and
@@ -26,12 +26,12 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 		}
 	}
 	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
-		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+		f.report(f.activeRun, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
 		for i := range 12 { // even a full disk is expected to hold 16 MiB
 			ref := f.startRun(fmt.Sprint("more", i))
 			f.nextSeq = 1
 			f.writeOutput(ref, fixtureRunBytes)
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+			f.report(ref, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
 		}
 		time.Sleep(time.Minute) // wait until packing has changed the size
 		stored := f.leader().state.View().OutputBytes()

@@ -17,9 +17,9 @@ import (
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -143,7 +143,7 @@ var expectedRights = slices.Concat(
 // silentLauncher matches machines, but starts no wrappers. Its runs stay unfinished until their start window ends.
 type silentLauncher struct{ scheduler.Launcher }
 
-func (silentLauncher) Publish(context.Context, *saltpeter.Launch, *saltpeter.Job, time.Duration) error {
+func (silentLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
 }
 
@@ -277,8 +277,8 @@ func TestEveryRouteHasExpectedRights(t *testing.T) {
 	})
 	// The pages and the Python program's routes have no description.
 	for file, pattern := range map[string]string{
-		"../ui/ui.go":             `"((?:GET|POST|PUT|DELETE) /[^"]*)"`,
-		"../pythonapi/service.go": `(?:\t|Mount\()"(/\w+)"`,
+		"../ui/ui.go":                 `"((?:GET|POST|PUT|DELETE) /[^"]*)"`,
+		"../api/pythonapi/service.go": `(?:\t|Mount\()"(/\w+)"`,
 	} {
 		source, err := os.ReadFile(file)
 		matches := regexp.MustCompile(pattern).FindAllSubmatch(source, -1)

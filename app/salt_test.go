@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -22,11 +22,11 @@ type fakeMaster struct {
 	name         string
 	mu           sync.Mutex // guards the fields below
 	down         bool
-	publishedIDs []saltpeter.LaunchID
+	publishedIDs []model.LaunchID
 	runCalls     int    // number of calls to Run
 	lastFunc     string // the Salt function of the last publication
 
-	executedIDs     []saltpeter.LaunchID // the publications that ran a command without a wrapper
+	executedIDs     []model.LaunchID // the publications that ran a command without a wrapper
 	withholdReturns bool
 	stdout          string // output of each executed command
 	exitCode        int    // exit code of each executed command
@@ -65,7 +65,7 @@ func (m *fakeMaster) setDown(down bool) {
 	m.down = down
 }
 
-func (m *fakeMaster) published() []saltpeter.LaunchID {
+func (m *fakeMaster) published() []model.LaunchID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.publishedIDs)
@@ -96,7 +96,7 @@ func (m *fakeMaster) Ping(_ context.Context, _ saltclient.Ping, answered func(st
 	return nil
 }
 
-func (m *fakeMaster) Returns(_ context.Context, id saltpeter.LaunchID, _ []string, _ int) ([]saltclient.Return, error) {
+func (m *fakeMaster) Returns(_ context.Context, id model.LaunchID, _ []string, _ int) ([]saltclient.Return, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.withholdReturns || !slices.Contains(m.executedIDs, id) {
@@ -112,7 +112,7 @@ func (m *fakeMaster) lastFunction() string {
 }
 
 // executed returns the launch IDs of the commands that the master ran without a wrapper.
-func (m *fakeMaster) executed() []saltpeter.LaunchID {
+func (m *fakeMaster) executed() []model.LaunchID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.executedIDs)
@@ -246,7 +246,7 @@ func TestRunWithoutWrapper(t *testing.T) {
 		time.Sleep(time.Minute)
 		v := tc.leader().state.View()
 		job, _ := v.Job("d")
-		publishCounts := map[saltpeter.LaunchID]int{}
+		publishCounts := map[model.LaunchID]int{}
 		for _, m := range masters {
 			for _, id := range m.executed() {
 				publishCounts[id]++
@@ -259,8 +259,8 @@ func TestRunWithoutWrapper(t *testing.T) {
 				continue
 			}
 			runs++
-			target, _ := v.Target(saltpeter.TargetRef{Run: num})
-			if r.State != saltpeter.RunOK || target.Stored != 3 || target.Presumed ||
+			target, _ := v.Target(model.TargetRef{Run: num})
+			if r.State != model.RunOK || target.Stored != 3 || target.Presumed ||
 				publishCounts[target.Launch] != 1 {
 				t.Errorf("run %+v published %d times, target %+v, want OK, once, with 3 bytes",
 					r, publishCounts[target.Launch], target)
@@ -291,8 +291,8 @@ func TestWindowsResultIsStored(t *testing.T) {
 		if job.LastEnd == nil {
 			t.Fatalf("no run has ended: %+v", job)
 		}
-		target, _ := v.Target(saltpeter.TargetRef{Run: job.LastEnd.Num})
-		if target.State != saltpeter.Failed || target.Code != -1073741819 || target.Stored != uint64(len(output)) {
+		target, _ := v.Target(model.TargetRef{Run: job.LastEnd.Num})
+		if target.State != model.Failed || target.Code != -1073741819 || target.Stored != uint64(len(output)) {
 			t.Errorf("target = %+v, want failed with code -1073741819 and %d bytes", target, len(output))
 		}
 	})
@@ -351,7 +351,7 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		v := tc.leader().state.View()
 		skips := v.Skips("j")
-		if len(skips) != 1 || skips[0].Reason != saltpeter.SkipNoLauncher || skips[0].Count < 2 {
+		if len(skips) != 1 || skips[0].Reason != model.SkipNoLauncher || skips[0].Count < 2 {
 			t.Errorf("skips = %+v, want one SkipNoLauncher with a count of at least 2", skips)
 		}
 		if text := tc.leader().salt.Problem(); !strings.HasPrefix(text, "no Salt connection: ") {
@@ -359,15 +359,15 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 		}
 		for name, a := range tc.nodes {
 			start := time.Now()
-			_, err := a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
-			if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConflict ||
-				e.Hint != salt.NoMasterHint || time.Since(start) > time.Second {
+			_, err := a.apiBackend.Start(tc.t.Context(), model.Actor{Name: "ann"}, model.StartRequest{Job: "j"})
+			if e, ok := errors.AsType[*model.Error](err); !ok || e.Code != model.CodeConflict ||
+				e.Hint != launchers.NoMasterHint || time.Since(start) > time.Second {
 				t.Errorf("Start on %s after %v: %v, want CodeConflict with NoMasterHint within 1s",
 					name, time.Since(start), err)
 			}
-			_, err = a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
-				saltpeter.StartRequest{Job: "none"})
-			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+			_, err = a.apiBackend.Start(tc.t.Context(), model.Actor{Name: "ann"},
+				model.StartRequest{Job: "none"})
+			if model.CodeOf(err) != model.CodeNotFound {
 				t.Errorf("Start of an unknown job = %v, want CodeNotFound", err)
 			}
 		}
@@ -472,8 +472,8 @@ func TestLargeOutputThroughRemoteMaster(t *testing.T) {
 		if job.LastEnd == nil {
 			t.Fatalf("no run has ended: %+v", job)
 		}
-		target, _ := v.Target(saltpeter.TargetRef{Run: job.LastEnd.Num})
-		if target.State != saltpeter.OK || target.Stored != 1<<20 || target.Stored+target.LeftOut != size {
+		target, _ := v.Target(model.TargetRef{Run: job.LastEnd.Num})
+		if target.State != model.OK || target.Stored != 1<<20 || target.Stored+target.LeftOut != size {
 			t.Errorf("target is %s, %d bytes stored, %d left out (%s), want OK, 1 MiB and the rest",
 				target.State, target.Stored, target.LeftOut, target.Text)
 		}

@@ -17,9 +17,9 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -66,7 +66,7 @@ func newSecretsRig(t *testing.T) *secretsRig {
 
 	const shortDigest = 8
 	r.secrets = map[string]string{r.state.View().Revision().FilesDigest[:shortDigest]: "the files' digest"}
-	r.state.View().Runs(0, func(run *saltpeter.Run) bool {
+	r.state.View().Runs(0, func(run *model.Run) bool {
 		r.secrets[run.Digest.String()[:shortDigest]] = "the digest of " + run.Job
 		return true
 	})
@@ -232,7 +232,7 @@ func TestPreviewOfOthersConfirmsNoValueInEnv(t *testing.T) {
 		preview := func(name, guess string, isRestricted bool) api.ConfigPushed {
 			push := pushOfSettings(a, fmt.Sprintf(text, name, guess))
 			push.DryRun, push.Restricted = true, isRestricted
-			got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{}, push)
+			got, err := a.apiBackend.PushConfig(tc.t.Context(), model.Actor{}, push)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -260,7 +260,7 @@ func TestPreviewQuotesListsOfMaintenance(t *testing.T) {
 		push := pushOfSettings(a, "saltpeter_maintenance:\n  groups: [resting]")
 		push.DryRun = true
 
-		got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{}, push)
+		got, err := a.apiBackend.PushConfig(tc.t.Context(), model.Actor{}, push)
 
 		if shown := fmt.Sprintf("%#v", got.Problems); err != nil || !strings.Contains(shown, "groups: [resting]") {
 			t.Errorf("problems = %s (%v), want one that quotes the line", shown, err)
@@ -290,7 +290,7 @@ func TestPreviewQuotesNoCommandOrVariable(t *testing.T) {
 			push := pushOfSettings(a, text)
 			push.DryRun = true
 
-			got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{}, push)
+			got, err := a.apiBackend.PushConfig(tc.t.Context(), model.Actor{}, push)
 
 			if shown := fmt.Sprintf("%#v", got.Problems); err != nil || len(got.Problems) == 0 ||
 				strings.Contains(shown, "Marker") {

@@ -17,11 +17,11 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -39,9 +39,9 @@ const (
 type lateNodeFixture struct {
 	*testCluster
 	lateNode    string
-	ackedOutput map[saltpeter.TargetRef][]byte // the acknowledged output of each target
-	activeRun   saltpeter.TargetRef            // the target of a run that is still writing output
-	nextSeq     uint64                         // sequence number for the next update
+	ackedOutput map[model.TargetRef][]byte // the acknowledged output of each target
+	activeRun   model.TargetRef            // the target of a run that is still writing output
+	nextSeq     uint64                     // sequence number for the next update
 
 	mu       sync.Mutex // guards the fields below
 	requests []chunkRequest
@@ -60,11 +60,11 @@ type chunkRequest struct {
 // fakeLauncher is a launcher that starts nothing, so that the test can act as the wrapper.
 type fakeLauncher struct{ scheduler.Launcher }
 
-func (fakeLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.ResolvedMachine, error) {
-	return []saltpeter.ResolvedMachine{{Machine: "m1", Up: true}}, nil
+func (fakeLauncher) Resolve(context.Context, model.Job, []string, bool) ([]model.ResolvedMachine, error) {
+	return []model.ResolvedMachine{{Machine: "m1", Up: true}}, nil
 }
 func (fakeLauncher) Certain() bool { return true }
-func (fakeLauncher) Publish(context.Context, *saltpeter.Launch, *saltpeter.Job, time.Duration) error {
+func (fakeLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
 }
 
@@ -77,7 +77,7 @@ func withLateNode(t *testing.T, test func(f *lateNodeFixture)) {
 // withCustomLateNode is like withLateNode, but calls adjust on each node's options.
 func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNodeFixture)) {
 	t.Helper()
-	f := &lateNodeFixture{ackedOutput: map[saltpeter.TargetRef][]byte{}}
+	f := &lateNodeFixture{ackedOutput: map[model.TargetRef][]byte{}}
 	withCustomCluster(t, func(tc *testCluster) {
 		f.testCluster = tc
 		tc.adjustOptions = func(name string, o *Options) { f.configureNode(name, o); adjust(o) }
@@ -94,7 +94,7 @@ func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNo
 			ref := f.startRun(fmt.Sprint("run", i))
 			f.nextSeq = 1
 			f.writeOutput(ref, fixtureRunBytes)
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+			f.report(ref, model.Update{Kind: model.UpdateResult, Seq: f.nextSeq})
 		}
 		f.activeRun, f.nextSeq = f.startRun("grows"), 1
 		f.writeOutput(f.activeRun, 1000)
@@ -165,29 +165,29 @@ func (f *lateNodeFixture) recordedRequests() []chunkRequest {
 }
 
 // startRun starts a run and obtains the grant for its only target, as a wrapper would.
-func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
+func (f *lateNodeFixture) startRun(key string) model.TargetRef {
 	f.t.Helper()
 	leader := f.leader()
-	r, err := leader.apiBackend.Start(f.t.Context(), saltpeter.Actor{Name: "test"},
-		saltpeter.StartRequest{Job: "j", Key: key})
+	r, err := leader.apiBackend.Start(f.t.Context(), model.Actor{Name: "test"},
+		model.StartRequest{Job: "j", Key: key})
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	ref := saltpeter.TargetRef{Run: r.Num}
+	ref := model.TargetRef{Run: r.Num}
 	for range 100 {
 		time.Sleep(50 * time.Millisecond)
 		t, ok := leader.state.View().Target(ref)
-		if !ok || t.State != saltpeter.Launched {
+		if !ok || t.State != model.Launched {
 			continue
 		}
-		wrapperInfo := saltpeter.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
-		got, err := leader.ingest.Start(f.t.Context(), saltpeter.GrantRequest{
+		wrapperInfo := model.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
+		got, err := leader.ingest.Start(f.t.Context(), model.GrantRequest{
 			Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1,
 		})
 		if err != nil || !got.Granted {
 			f.t.Fatalf("Start = %+v, %v, want a grant", got, err)
 		}
-		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		f.report(ref, model.Update{Kind: model.UpdateStarted})
 		f.ackedOutput[ref] = nil
 		return ref
 	}
@@ -195,10 +195,10 @@ func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
 	return ref
 }
 
-func nonceOf(ref saltpeter.TargetRef) saltpeter.Nonce { return saltpeter.Nonce{byte(ref.Run), 1} }
+func nonceOf(ref model.TargetRef) model.Nonce { return model.Nonce{byte(ref.Run), 1} }
 
 // writeOutput reports size bytes of random output for a target and checks that they are acknowledged.
-func (f *lateNodeFixture) writeOutput(ref saltpeter.TargetRef, size int) {
+func (f *lateNodeFixture) writeOutput(ref model.TargetRef, size int) {
 	f.t.Helper()
 	rng := rand.New(rand.NewPCG(ref.Run, f.nextSeq))
 	for size > 0 {
@@ -206,17 +206,17 @@ func (f *lateNodeFixture) writeOutput(ref saltpeter.TargetRef, size int) {
 		for i := range chunk {
 			chunk[i] = byte(rng.Uint32())
 		}
-		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: f.nextSeq, Data: chunk})
+		f.report(ref, model.Update{Kind: model.UpdateOutput, Seq: f.nextSeq, Data: chunk})
 		f.ackedOutput[ref] = append(f.ackedOutput[ref], chunk...)
 		f.nextSeq++
 		size -= len(chunk)
 	}
 }
 
-func (f *lateNodeFixture) report(ref saltpeter.TargetRef, update saltpeter.Update) {
+func (f *lateNodeFixture) report(ref model.TargetRef, update model.Update) {
 	f.t.Helper()
-	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{
-		{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}},
+	got, err := f.leader().ingest.Report(f.t.Context(), []model.Report{
+		{Ref: ref, Nonce: nonceOf(ref), Updates: []model.Update{update}},
 	})
 	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].Next != update.Seq+1) {
 		f.t.Fatalf("Report = %+v, %v, want the update accepted", got, err)
@@ -234,7 +234,7 @@ func (f *lateNodeFixture) missingSegments() (list []outlog.SegmentInfo, ok bool)
 }
 
 // readOutput reads a target's output on the late node, in the same way as the API.
-func (f *lateNodeFixture) readOutput(ref saltpeter.TargetRef) ([]byte, error) {
+func (f *lateNodeFixture) readOutput(ref model.TargetRef) ([]byte, error) {
 	out, err := f.nodes[f.lateNode].apiBackend.Output(f.t.Context(), ref)
 	if err != nil {
 		return nil, err
@@ -252,12 +252,12 @@ func (f *lateNodeFixture) readOutput(ref saltpeter.TargetRef) ([]byte, error) {
 
 // checkOutput reports whether a target's output can be read on the late node. If so, it also checks that the output
 // matches everything acknowledged so far.
-func (f *lateNodeFixture) checkOutput(ref saltpeter.TargetRef) bool {
+func (f *lateNodeFixture) checkOutput(ref model.TargetRef) bool {
 	f.t.Helper()
 	want := f.ackedOutput[ref]
 	got, err := f.readOutput(ref)
 	if err != nil {
-		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+		if model.CodeOf(err) != model.CodeNoLeader {
 			f.t.Errorf("read output of run %d: %v, want nil or CodeNoLeader", ref.Run, err)
 		}
 		return false
@@ -274,7 +274,7 @@ func (f *lateNodeFixture) checkOutput(ref saltpeter.TargetRef) bool {
 func (f *lateNodeFixture) runLateNode(onHalfway func(missing []outlog.SegmentInfo)) {
 	f.t.Helper()
 	f.start(f.lateNode)
-	refs := slices.SortedFunc(maps.Keys(f.ackedOutput), func(a, b saltpeter.TargetRef) int {
+	refs := slices.SortedFunc(maps.Keys(f.ackedOutput), func(a, b model.TargetRef) int {
 		return int(a.Run) - int(b.Run)
 	})
 	maxMissing, reads := 0, 0
@@ -533,7 +533,7 @@ func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
 		f.start(f.lateNode)
 		time.Sleep(20 * time.Second)
 		remove := func(id string) error {
-			_, err := f.nodes[f.lateNode].members.Remove(f.t.Context(), saltpeter.Actor{Name: "tester"}, id, true)
+			_, err := f.nodes[f.lateNode].members.Remove(f.t.Context(), model.Actor{Name: "tester"}, id, true)
 			return err
 		}
 		if cl, err := f.nodes[f.lateNode].members.Cluster(f.t.Context()); err != nil || cl.Healthy {
@@ -542,7 +542,7 @@ func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
 		if err := remove(other); err != nil { // the leader also has all segments
 			t.Fatal(err)
 		}
-		if err := remove(leader); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+		if err := remove(leader); model.CodeOf(err) != model.CodeConflict {
 			t.Fatalf("removing the node with the last copy = %v, want CodeConflict", err)
 		}
 		blockFetches.Store(false)

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -32,7 +32,7 @@ func pushOfSettings(a *App, text string) api.ConfigPush {
 
 func mustPush(t *testing.T, a *App, push api.ConfigPush) api.ConfigPushed {
 	t.Helper()
-	got, err := a.apiBackend.PushConfig(t.Context(), saltpeter.Actor{Name: "ann"}, push)
+	got, err := a.apiBackend.PushConfig(t.Context(), model.Actor{Name: "ann"}, push)
 	if err != nil || !got.Valid {
 		t.Fatalf("push = %+v, %v", got, err)
 	}
@@ -198,7 +198,7 @@ func TestRestrictedPreviewLooksUpNoPath(t *testing.T) {
 
 			problems := mustPush(tc.t, a, push).Problems
 
-			revealsMode := slices.ContainsFunc(problems, func(p saltpeter.Problem) bool {
+			revealsMode := slices.ContainsFunc(problems, func(p model.Problem) bool {
 				return strings.Contains(p.Hint, "chmod")
 			})
 			if revealsMode == isRestricted {

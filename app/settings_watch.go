@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // settingsCheckInterval is how often a node checks again the files and addresses that its settings name.
@@ -16,16 +16,16 @@ const settingsCheckInterval = 5 * time.Second
 
 // appliedSettings tracks how far a node has applied the settings that depend on its host.
 type appliedSettings struct {
-	listen  listenSettings                     // in use; once the node runs, only watchSettings may access it
-	current atomic.Pointer[saltpeter.Settings] // as last applied
-	changed chan struct{}                      // wakes watchSettings; capacity 1
-	probeMu sync.Mutex                         // keeps two checks from opening the same port at once
+	listen  listenSettings                 // in use; once the node runs, only watchSettings may access it
+	current atomic.Pointer[model.Settings] // as last applied
+	changed chan struct{}                  // wakes watchSettings; capacity 1
+	probeMu sync.Mutex                     // keeps two checks from opening the same port at once
 
 	warningsMu sync.Mutex
-	warnings   []saltpeter.Problem
+	warnings   []model.Problem
 }
 
-func (s *appliedSettings) currentWarnings() []saltpeter.Problem {
+func (s *appliedSettings) currentWarnings() []model.Problem {
 	s.warningsMu.Lock()
 	defer s.warningsMu.Unlock()
 	return s.warnings
@@ -46,7 +46,7 @@ func (a *App) watchSettings(ctx context.Context) error {
 
 // settingsForThisNode returns the active settings. Unless those were pushed, a node takes its addresses from its own
 // files, and also its certificate if they name one.
-func (a *App) settingsForThisNode() *saltpeter.Settings {
+func (a *App) settingsForThisNode() *model.Settings {
 	isCaughtUp := a.caughtUp.Load() // until then, the log may replay old revisions
 	active := a.state.View().Revision()
 	if isCaughtUp && active.Pushed {
@@ -67,7 +67,7 @@ func (a *App) settingsForThisNode() *saltpeter.Settings {
 	return &s
 }
 
-func (a *App) applySettings(s *saltpeter.Settings) {
+func (a *App) applySettings(s *model.Settings) {
 	a.settings.current.Store(s)
 	warnings := a.checkSettings(s)
 

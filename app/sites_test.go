@@ -10,11 +10,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertCanLose checks that every running node reports the same reserve.
@@ -173,8 +173,8 @@ func TestDoctorAndHealthNameNodeWhoseStateDiffers(t *testing.T) {
 		before, _ := node.doctor.Diagnose(ctx, nil)
 
 		isBuggy.Store(true)
-		window := &fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, Reason: "original"}}
-		_, err := commit.ProposeViaLeader[fsm.SetWindowResult](ctx, node.peers, saltpeter.Actor{}, window)
+		window := &fsm.SetWindow{Window: model.Window{Scope: model.ScopeAll, Reason: "original"}}
+		_, err := commit.ProposeViaLeader[fsm.SetWindowResult](ctx, node.peers, model.Actor{}, window)
 		if err != nil {
 			tc.t.Fatal(err)
 		}

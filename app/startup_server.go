@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
-	"github.com/syscollective/saltpeter/app/files"
+	"github.com/syscollective/saltpeter/app/configsync"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/ui"
 )
 
@@ -28,7 +28,7 @@ type startupProgressServer struct {
 	percentRead atomic.Int32       // how much of the configuration has been read; set by the code that loads it
 	sockets     *listenSocketCache // nil disables the server
 	log         *slog.Logger
-	issue       func(*tls.ClientHelloInfo, *saltpeter.Settings) (*tls.Certificate, error)
+	issue       func(*tls.ClientHelloInfo, *model.Settings) (*tls.Certificate, error)
 	listenAddrs config.ListenerAddresses
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
@@ -45,7 +45,7 @@ func (a *App) startProgressServer() *startupProgressServer {
 	}
 
 	nodeCfg := &a.opts.Node
-	settings, hasRunBefore := files.LastStartSettings(nodeCfg)
+	settings, hasRunBefore := configsync.LastStartSettings(nodeCfg)
 	listen := config.ListenAddresses(*nodeCfg, settings)
 	if !hasRunBefore && nodeCfg.SettingSource("port") == "default" {
 		listen.API = nil // the configuration files, which are not read yet, may name another port
@@ -55,7 +55,7 @@ func (a *App) startProgressServer() *startupProgressServer {
 }
 
 // start begins serving in the background on the given listen addresses, once startupResponseDelay has passed.
-func (s *startupProgressServer) start(listen config.ListenerAddresses, settings *saltpeter.Settings) {
+func (s *startupProgressServer) start(listen config.ListenerAddresses, settings *model.Settings) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.listenAddrs = listen
 	s.cancel = cancel
@@ -93,7 +93,7 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 
 // switchAddresses moves the server to the addresses in the configuration files. Call it once those files have been
 // read.
-func (s *startupProgressServer) switchAddresses(addrs config.ListenerAddresses, settings saltpeter.Settings) {
+func (s *startupProgressServer) switchAddresses(addrs config.ListenerAddresses, settings model.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		s.sockets.closeTCPExcept(addrs.API) // left over from before a restart within this process
@@ -114,6 +114,6 @@ func (s *startupProgressServer) nodeStartingError() error {
 	if percent := s.percentRead.Load(); percent < 100 {
 		progress = "it has read " + strconv.Itoa(int(percent)) + "% of its configuration"
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is starting: %s", progress).
+	return model.Errorf(model.CodeUnavailable, "this node is starting: %s", progress).
 		WithHint("wait a moment, or ask another node")
 }

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 // status returns this node's status as the API reports it.
@@ -65,7 +65,7 @@ func (a *App) status() summary.NodeStatus {
 }
 
 // configProblems returns this node's problems with its settings and its files.
-func (a *App) configProblems() []saltpeter.Problem {
+func (a *App) configProblems() []model.Problem {
 	return slices.Concat(a.settings.currentWarnings(), a.files.Problems())
 }
 
@@ -206,7 +206,7 @@ func (a *App) ownBacklog() backlog.ByJob {
 }
 
 // countConfigErrors returns the number of problems that prevent the configuration files from being activated.
-func countConfigErrors(problems []saltpeter.Problem) (n int) {
+func countConfigErrors(problems []model.Problem) (n int) {
 	for _, p := range problems {
 		if p.Level == config.LevelError {
 			n++

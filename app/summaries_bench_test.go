@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // benchNode implements just enough of server.Node to build summaries.
@@ -35,7 +35,7 @@ func (n benchNode) Status(context.Context) summary.NodeStatus {
 	return summary.NodeStatus{Name: "a", Leader: "a"}
 }
 
-func (n benchNode) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (n benchNode) Output(_ context.Context, ref model.TargetRef) (summary.Output, error) {
 	key, _ := n.store.View().OutputKey(ref)
 	return benchOutput{store: n.store, key: key}, nil
 }
@@ -54,7 +54,7 @@ func (o benchOutput) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-func (n benchNode) Source(string, saltpeter.Digest) string { return "" }
+func (n benchNode) Source(string, model.Digest) string { return "" }
 
 // runGenerator fills a store with finished runs.
 type runGenerator struct {
@@ -64,7 +64,7 @@ type runGenerator struct {
 
 // addRun records a complete run in which each machine prints its output and exits. One in a hundred fails.
 func (g *runGenerator) addRun(job string, machines ...string) {
-	g.addRunWithCodes(saltpeter.StartRequest{Job: job}, machines, func(i int) int {
+	g.addRunWithCodes(model.StartRequest{Job: job}, machines, func(i int) int {
 		if g.runs%100 == 0 || (len(machines) > 1 && i%100 == 0) {
 			return 1
 		}
@@ -73,27 +73,27 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 }
 
 // addRunWithCodes is like addRun, but codeOf returns the exit code of the machine at each position.
-func (g *runGenerator) addRunWithCodes(request saltpeter.StartRequest, machines []string, codeOf func(int) int) {
+func (g *runGenerator) addRunWithCodes(request model.StartRequest, machines []string, codeOf func(int) int) {
 	g.runs++
 	request.Key = fmt.Sprint(g.runs)
 	num := g.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 	g.MustApply(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
 	launch := g.MustApply(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
-		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
+		ref := model.TargetRef{Run: num, Target: uint32(i)}
 		g.MustApply(&fsm.StartTarget{
-			Ask: saltpeter.GrantRequest{
+			Ask: model.GrantRequest{
 				Ref:   ref,
-				Nonce: saltpeter.Nonce{1},
+				Nonce: model.Nonce{1},
 				Ask:   1,
-				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"},
+				Sight: model.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"},
 			},
 		})
 		code := codeOf(i)
 		g.MustApply(&fsm.Report{
-			Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-				{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
-				{Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
+			Reports: []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: []model.Update{
+				{Kind: model.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
+				{Kind: model.UpdateResult, Seq: 2, Code: code},
 			}}},
 		})
 	}
@@ -121,7 +121,7 @@ func BenchmarkSummaries(b *testing.B) {
 		}
 	})
 	generator := &runGenerator{Store: store}
-	jobs := make([]*saltpeter.Job, 5000)
+	jobs := make([]*model.Job, 5000)
 	for i := range jobs {
 		jobs[i] = apptest.NewJob(fmt.Sprintf("job-%04d", i))
 		jobs[i].Group, jobs[i].AllowOverlap = fmt.Sprint("group-", i%20), true

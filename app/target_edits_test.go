@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
@@ -30,7 +30,7 @@ func (tc *testCluster) assertLastRunHas(job, want string) {
 	view := tc.leader().state.View()
 	status, _ := view.Job(job)
 	var machines []string
-	view.TargetsOf(status.LastRun.Num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(status.LastRun.Num, 0, func(t model.Target) bool {
 		machines = append(machines, t.Machine)
 		return true
 	})

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/accounts"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/accounts"
 )
 
 // socketGroup names the Unix group that has admin access to the API through the unix socket. The group need not exist.
@@ -30,13 +30,13 @@ func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 	// Remove the socket that a dead process may have left behind, but never a live socket or another kind of file.
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node is listening on the socket %s", path).
+		return nil, model.Errorf(model.CodeConflict, "another node is listening on the socket %s", path).
 			WithHint("start this node with a different --socket")
 	}
 	info, err := os.Lstat(path)
 	isOtherFile := err == nil && info.Mode()&fs.ModeSocket == 0
 	if isOtherFile {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
+		return nil, model.Errorf(model.CodeConflict,
 			"%s exists and is not a socket: refusing to replace it", path).
 			WithHint("give --socket an unused path")
 	}

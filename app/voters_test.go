@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 // voterMessages returns the types of the messages about too few voters that were due to the channels.
-func voterMessages(a *App) (types []saltpeter.EventType) {
+func voterMessages(a *App) (types []model.EventType) {
 	for _, e := range a.state.View().Told() {
-		if e.State == string(saltpeter.AlertVoters) {
+		if e.State == string(model.AlertVoters) {
 			types = append(types, e.Type)
 		}
 	}
@@ -30,7 +30,7 @@ func TestShrunkClusterIsReportedAfterAnHour(t *testing.T) {
 					"saltpeter_notify: {ops: {webhook_file: "+tc.dir+"/missing}}")
 			}
 		}
-		expectAfter := func(d time.Duration, want ...saltpeter.EventType) {
+		expectAfter := func(d time.Duration, want ...model.EventType) {
 			time.Sleep(d)
 			if got := voterMessages(tc.leader()); !slices.Equal(got, want) {
 				tc.t.Fatalf("messages = %v, want %v", got, want)
@@ -41,7 +41,7 @@ func TestShrunkClusterIsReportedAfterAnHour(t *testing.T) {
 		tc.stop("c")
 		time.Sleep(10 * time.Second)
 
-		if _, err := tc.leader().members.Remove(tc.t.Context(), saltpeter.Actor{}, "n-c", false); err != nil {
+		if _, err := tc.leader().members.Remove(tc.t.Context(), model.Actor{}, "n-c", false); err != nil {
 			tc.t.Fatal(err)
 		}
 
@@ -53,9 +53,9 @@ func TestShrunkClusterIsReportedAfterAnHour(t *testing.T) {
 		tc.start("a")
 		tc.start("b")
 		expectAfter(3 * time.Minute)
-		expectAfter(3*time.Minute, saltpeter.EventAlertRaised)
+		expectAfter(3*time.Minute, model.EventAlertRaised)
 		configure(", min_voters: 2")
-		expectAfter(2*time.Minute, saltpeter.EventAlertRaised, saltpeter.EventAlertEnded)
+		expectAfter(2*time.Minute, model.EventAlertRaised, model.EventAlertEnded)
 	})
 }
 
@@ -79,7 +79,7 @@ func TestMembersSwapNames(t *testing.T) {
 		tc.rename("c", "n-b")
 
 		await.True(tc.t, "a warning about the name", hasWarning)
-		_, err := tc.leader().members.Remove(tc.t.Context(), saltpeter.Actor{}, "n-b", true)
+		_, err := tc.leader().members.Remove(tc.t.Context(), model.Actor{}, "n-b", true)
 		if err == nil || !strings.Contains(err.Error(), "several members") {
 			tc.t.Errorf("removal = %v, want a refusal of the ambiguous name", err)
 		}

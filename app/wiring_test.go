@@ -27,15 +27,15 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
-	"github.com/syscollective/saltpeter/app/documents"
+	"github.com/syscollective/saltpeter/app/delivery"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 	"github.com/syscollective/saltpeter/internal/uuid"
@@ -129,7 +129,7 @@ func TestNodeSetsEveryOption(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	settings := saltpeter.Settings{Launcher: saltpeter.LauncherLocal, SaltAPI: []saltpeter.SaltAPI{{PasswordEnv: "P"}}}
+	settings := model.Settings{Launcher: model.LauncherLocal, SaltAPI: []model.SaltAPI{{PasswordEnv: "P"}}}
 	finder := optionFinder{isSet: map[string]bool{}, visited: map[uintptr]bool{}}
 
 	for _, root := range []any{
@@ -198,14 +198,14 @@ func TestNodesRunEveryLoop(t *testing.T) {
 		onEveryNode := []any{
 			a.node.Run, a.waitForStateMachineHalt, a.changes.Deliver, a.files.Run, a.watchSettings,
 			a.files.ReloadOnRequest, a.files.TrackActive, a.membership.Run, a.diskGuard.Watch,
-			(*documents.OutageReporter).Run, (*documents.DiskFailureReporter).ReportRemovals,
-			(*documents.DiskFailureReporter).ReportRecovery, idleGossip.Run, a.salt.Run,
+			(*delivery.OutageReporter).Run, (*delivery.DiskFailureReporter).ReportRemovals,
+			(*delivery.DiskFailureReporter).ReportRecovery, idleGossip.Run, a.salt.Run,
 			a.announcer.Run, a.gateways.Announce, a.localStandbys.Run, a.segments.Fetch, a.members.WatchReserve,
 			a.stateChecker.Run, a.scrubber.Run, a.jobLogs.Run, a.gateway.Serve, a.api.RefreshSummariesLoop, a.api.Serve,
 		}
 		onLeader := []any{
 			a.clusterStandbys.Lead, a.scheduler.Lead, a.files.Lead, a.runHousekeeping, a.clocks.Watch,
-			a.diskGuard.TransferIfNearlyFull, a.voters.TransferIfUnfit, (*documents.EventForwarder).Lead,
+			a.diskGuard.TransferIfNearlyFull, a.voters.TransferIfUnfit, (*delivery.EventForwarder).Lead,
 			(*alerts.Watcher).Lead, (*alerts.Watcher).ReportJobs,
 		}
 
@@ -337,25 +337,25 @@ func withFakeLauncher(t *testing.T, test func(tc *testCluster)) {
 // G5: planned maintenance also stops a wrapper that was launched before it began.
 func TestMaintenanceStopsLaunchedWrapper(t *testing.T) {
 	withFakeLauncher(t, func(tc *testCluster) {
-		leader, ctx, actor := tc.leader(), tc.t.Context(), saltpeter.Actor{Name: "ann"}
-		run, err := leader.apiBackend.Start(ctx, actor, saltpeter.StartRequest{Job: "j"})
+		leader, ctx, actor := tc.leader(), tc.t.Context(), model.Actor{Name: "ann"}
+		run, err := leader.apiBackend.Start(ctx, actor, model.StartRequest{Job: "j"})
 		if err != nil {
 			tc.t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		target, _ := leader.state.View().FindTarget(run.Num, "m1")
-		window := saltpeter.Window{
-			Scope: saltpeter.ScopeMachine, Name: "m1", Planned: true,
+		window := model.Window{
+			Scope: model.ScopeMachine, Name: "m1", Planned: true,
 			FromMillis: time.Now().Add(time.Second).UnixMilli(),
 		}
-		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil || target.State != saltpeter.Launched {
+		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil || target.State != model.Launched {
 			tc.t.Fatalf("SetWindow = %v with a target that is %s, want it launched", err, target.State)
 		}
 		time.Sleep(2 * time.Second)
 
-		grant, err := leader.ingest.Start(ctx, saltpeter.GrantRequest{
-			Sight: saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m1"},
-			Ref:   target.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
+		grant, err := leader.ingest.Start(ctx, model.GrantRequest{
+			Sight: model.WrapperInfo{Launch: target.Launch, Machine: "m1"},
+			Ref:   target.Ref, Nonce: model.Nonce{1}, Ask: 1,
 		})
 
 		if err != nil || grant.Granted || !strings.Contains(grant.Refusal, "maintenance") {
@@ -370,8 +370,8 @@ func TestLaggingFollowerShowsConfirmedChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		leader, follower, ctx := tc.leader(), tc.anyFollower(), tc.t.Context()
 		tc.net.SetDelay(leader.membership.NodeID, follower, 100*time.Millisecond)
-		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}
-		if _, err := leader.apiBackend.SetWindow(ctx, saltpeter.Actor{Name: "ann"}, window); err != nil {
+		window := model.Window{Scope: model.ScopeMachine, Name: "m1"}
+		if _, err := leader.apiBackend.SetWindow(ctx, model.Actor{Name: "ann"}, window); err != nil {
 			tc.t.Fatal(err)
 		}
 
@@ -449,7 +449,7 @@ func TestNewFreesSpaceOnFullDisk(t *testing.T) {
 // The node couldn't accept that run's wrappers, so they must use the other nodes.
 func TestNodeWithoutKeyOfUnfinishedRunStops(t *testing.T) {
 	withFakeLauncher(t, func(tc *testCluster) {
-		(&lateNodeFixture{testCluster: tc, ackedOutput: map[saltpeter.TargetRef][]byte{}}).startRun("k")
+		(&lateNodeFixture{testCluster: tc, ackedOutput: map[model.TargetRef][]byte{}}).startRun("k")
 		follower := tc.anyFollower()
 		tc.stop(follower)
 		opts := tc.nodeOptions(follower)
@@ -487,7 +487,7 @@ func TestNewEpochDisconnectsWrappers(t *testing.T) {
 		defer cancel()
 
 		cmd := &fsm.BeginEpoch{Epoch: tc.leader().state.View().Epoch() + 1}
-		if _, err := commit.ProposeViaLeader[fsm.Done](ctx, tc.leader().peers, saltpeter.Actor{}, cmd); err != nil {
+		if _, err := commit.ProposeViaLeader[fsm.Done](ctx, tc.leader().peers, model.Actor{}, cmd); err != nil {
 			tc.t.Fatal(err)
 		}
 		for err == nil {
@@ -515,7 +515,7 @@ func TestRecoveryRecordsSkippedTimes(t *testing.T) {
 	n.start(setYear(2031))
 	await.True(t, "a new epoch", func() bool { return n.state.View().Epoch() > epoch })
 
-	if skips := n.state.View().Skips("j"); len(skips) != 1 || skips[0].Reason != saltpeter.SkipRecovered {
+	if skips := n.state.View().Skips("j"); len(skips) != 1 || skips[0].Reason != model.SkipRecovered {
 		t.Errorf("skips = %+v, want one because of the recovery", skips)
 	}
 }
@@ -587,8 +587,8 @@ func TestFilesOverrideConfigOfNewEpoch(t *testing.T) {
 // twoMachineLauncher is a fakeLauncher with a second machine. The output of a single machine isn't packed.
 type twoMachineLauncher struct{ fakeLauncher }
 
-func (twoMachineLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.ResolvedMachine, error) {
-	return []saltpeter.ResolvedMachine{{Machine: "m1", Up: true}, {Machine: "m2", Up: true}}, nil
+func (twoMachineLauncher) Resolve(context.Context, model.Job, []string, bool) ([]model.ResolvedMachine, error) {
+	return []model.ResolvedMachine{{Machine: "m1", Up: true}, {Machine: "m2", Up: true}}, nil
 }
 
 func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
@@ -607,21 +607,21 @@ func TestLeaderPacksOutputOfFinishedRun(t *testing.T) {
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		f := &lateNodeFixture{testCluster: tc, ackedOutput: map[saltpeter.TargetRef][]byte{}}
+		f := &lateNodeFixture{testCluster: tc, ackedOutput: map[model.TargetRef][]byte{}}
 		ref := f.startRun("k")
-		second := saltpeter.TargetRef{Run: ref.Run, Target: 1}
+		second := model.TargetRef{Run: ref.Run, Target: 1}
 		target, _ := tc.leader().state.View().Target(second)
-		_, err := tc.leader().ingest.Start(tc.t.Context(), saltpeter.GrantRequest{
-			Sight: saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m2"},
+		_, err := tc.leader().ingest.Start(tc.t.Context(), model.GrantRequest{
+			Sight: model.WrapperInfo{Launch: target.Launch, Machine: "m2"},
 			Ref:   second, Nonce: nonceOf(second), Ask: 1,
 		})
 		if err != nil {
 			tc.t.Fatal(err)
 		}
 
-		for _, ref := range []saltpeter.TargetRef{ref, second} {
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("done")})
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+		for _, ref := range []model.TargetRef{ref, second} {
+			f.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte("done")})
+			f.report(ref, model.Update{Kind: model.UpdateResult, Seq: 2})
 		}
 		time.Sleep(2 * housekeepingInterval)
 

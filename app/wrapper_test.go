@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -53,19 +53,19 @@ func (n *realNode) start(hooks Hooks) {
 }
 
 func (n *realNode) startRun() {
-	_, err := n.apiBackend.Start(n.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+	_, err := n.apiBackend.Start(n.t.Context(), model.Actor{Name: "ann"}, model.StartRequest{Job: "j"})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *realNode) target() saltpeter.Target {
+func (n *realNode) target() model.Target {
 	target, _ := n.state.View().FindTarget(1, "local-1")
 	return target
 }
 
 // waitForEnd returns the first run's target, once it has ended and its wrapper has exited.
-func (n *realNode) waitForEnd() saltpeter.Target {
+func (n *realNode) waitForEnd() model.Target {
 	n.t.Helper()
 	await.True(n.t, "the run's end", func() bool { return n.target().State.Final() })
 	await.True(n.t, "the wrapper's exit", func() bool {
@@ -82,8 +82,8 @@ func (n *realNode) waitForEnd() saltpeter.Target {
 type stalledLauncher struct{ scheduler.Launcher }
 
 func (stalledLauncher) Resolve(
-	ctx context.Context, _ saltpeter.Job, _ []string, _ bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, _ model.Job, _ []string, _ bool,
+) ([]model.ResolvedMachine, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -109,7 +109,7 @@ func TestRolledBackNodeRepeatsNoCommand(t *testing.T) {
 	second := n.waitForEnd()
 
 	starts, _ := os.ReadFile(n.dir + "/starts")
-	if string(starts) != "x" || first.State != saltpeter.OK || second.State != saltpeter.NotStarted {
+	if string(starts) != "x" || first.State != model.OK || second.State != model.NotStarted {
 		t.Errorf("the command ran %d times, as %s and %s; want once, as ok and not-started",
 			len(starts), first.State, second.State)
 	}
@@ -126,7 +126,7 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 	n.startRun()
 	await.True(t, "output", func() bool { return n.target().Stored > 0 })
 
-	if _, err := n.apiBackend.Kill(t.Context(), saltpeter.Actor{Name: "ann"}, 1, nil); err != nil {
+	if _, err := n.apiBackend.Kill(t.Context(), model.Actor{Name: "ann"}, 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	target := n.waitForEnd()
@@ -136,7 +136,7 @@ func TestRealWrapperMasksSecretAndObeysKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, _ := io.ReadAll(io.NewSectionReader(output, 0, output.Size()))
-	if target.State != saltpeter.Killed || !strings.HasPrefix(string(text), "is ***\n") {
+	if target.State != model.Killed || !strings.HasPrefix(string(text), "is ***\n") {
 		t.Errorf("the target is %s with the output %q, want it killed and the secret masked", target.State, text)
 	}
 }
@@ -154,11 +154,11 @@ func TestHeartbeatRepeatsMissedKill(t *testing.T) {
 	n.startRun()
 	await.True(t, "the command's start", func() bool { return n.target().StartedMillis != 0 })
 
-	if _, err := n.apiBackend.Kill(t.Context(), saltpeter.Actor{Name: "ann"}, 1, nil); err != nil {
+	if _, err := n.apiBackend.Kill(t.Context(), model.Actor{Name: "ann"}, 1, nil); err != nil {
 		t.Fatal(err)
 	}
 
-	if target := n.waitForEnd(); target.State != saltpeter.Killed {
+	if target := n.waitForEnd(); target.State != model.Killed {
 		t.Errorf("the target is %s, want killed", target.State)
 	}
 }

@@ -14,8 +14,8 @@
 //
 // # The state machine
 //
-// A log entry holds a batch of commands, framed by internal/entry. The batch may be empty, because the node also
-// commits entries just to test that it can. FSM.Apply must return a []any with one result per command, and Propose
+// A log entry holds a batch of commands, framed by internal/storage/entry. The batch may be empty, because the node
+// also commits entries just to test that it can. FSM.Apply must return a []any with one result per command, and Propose
 // returns each result to its caller. If the entry can't be applied, FSM.Apply must return an error. The node then halts
 // and applies no further entries.
 //

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 // fsmAdapter sits between Raft and the application's state machine. Entries normally reach it from Raft. After a

@@ -19,8 +19,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // All traffic between nodes uses one TCP port, the node port. It carries three kinds of connection: Raft's own, links

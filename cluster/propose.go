@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 // A proposal is one caller's request to commit something to the Raft log. It holds either a command, or nothing at all.

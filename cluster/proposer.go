@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 // Each log entry costs two disk syncs, whatever its size, so the leader combines many proposals into one entry.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A calendar is a named list of days, such as public holidays. The saltpeter_config section defines it with dates and

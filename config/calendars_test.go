@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 const holidayJob = `

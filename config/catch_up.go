@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // maxCatchUp is the largest allowed value of a job's "catch_up" key.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // problemsAtPath returns the problems reported for the key at path, one per line.
@@ -94,7 +94,7 @@ func TestCommandWarnsAboutContainerWithoutFailingStrictCheck(t *testing.T) {
 	if !strings.HasPrefix(got, "warning: the container of docker run can outlive a timeout") {
 		t.Errorf("problems = %q, want the warning about the container", got)
 	}
-	if slices.ContainsFunc(r.Problems, func(p saltpeter.Problem) bool { return p.Ignored }) {
+	if slices.ContainsFunc(r.Problems, func(p model.Problem) bool { return p.Ignored }) {
 		t.Error("the warning would fail --strict")
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // The YAML library parses a file into a tree of nodes. This file converts the nodes to yamlValues. It follows YAML 1.1,

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // readDependencies reads the keys "after" and "after_failure", which name the jobs that trigger this job.
@@ -25,7 +25,7 @@ func (r jobReader) readDependencies() {
 const maxJobsInCycleMessage = 20
 
 // checkDependencies reports an error for each dependency on an undefined job, and for each dependency cycle.
-func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
+func (l *loader) checkDependencies(jobs []*model.Job) {
 	predecessors := make(map[string][]string) // for each job, the jobs that trigger it
 	for _, job := range jobs {
 		namesByKey := map[string][]string{"after": job.Predecessors(), "after_failure": {job.AfterFailure}}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // dependentJobsYAML returns a file with one job per pair. The pair "a b" defines a job a that runs after b, and "a"
@@ -74,7 +74,7 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 		"missing": {func(i int) int { return i + n }, n, "there is no job j50001"},
 	} {
 		l, predecessors := &loader{jobsByName: map[string]yamlField{"j0": {}}}, map[string]string{}
-		var jobs []*saltpeter.Job
+		var jobs []*model.Job
 		for i := 1; i <= n; i++ {
 			job, predecessor := fmt.Sprint("j", i), fmt.Sprint("j", tt.predecessor(i))
 			f := yamlField{
@@ -83,7 +83,7 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 			l.jobs = append(l.jobs, f)
 			l.jobsByName[job] = f
 			predecessors[job] = predecessor
-			jobs = append(jobs, &saltpeter.Job{Name: job, After: predecessor})
+			jobs = append(jobs, &model.Job{Name: job, After: predecessor})
 		}
 		l.checkDependencies(jobs)
 		if len(l.problems) != tt.errors || (tt.errors > 0 &&

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxFileSize is the maximum size of a configuration file, in bytes.
@@ -23,7 +23,7 @@ const maxFileSize = 32 << 20
 // subdirectories, Emacs lock files or macOS metadata files.
 //
 // The returned problems include an error if dir is unreadable or has no YAML file.
-func ReadDir(dir string) ([]File, []saltpeter.Problem) {
+func ReadDir(dir string) ([]File, []model.Problem) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		hint := "the active configuration stays"
@@ -31,11 +31,11 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			hint = "pass the directory instead: all its files are read together"
 		}
 		message := fmt.Sprintf("read directory: %v", stripPathFromError(err))
-		return nil, []saltpeter.Problem{{File: dir, Level: LevelError, Message: message, Hint: hint}}
+		return nil, []model.Problem{{File: dir, Level: LevelError, Message: message, Hint: hint}}
 	}
 
 	var files []File
-	var problems []saltpeter.Problem
+	var problems []model.Problem
 	for _, entry := range entries {
 		name := entry.Name()
 		if !isConfigFile(name) {
@@ -47,7 +47,7 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		data, err := readFile(filepath.Join(dir, name))
 		if err != nil {
 			message := fmt.Sprintf("read file: %v", stripPathFromError(err))
-			problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message})
+			problems = append(problems, model.Problem{File: name, Level: LevelError, Message: message})
 			continue
 		}
 		files = append(files, File{Name: name, Data: data})
@@ -55,7 +55,7 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 
 	hasYAMLFile := slices.ContainsFunc(files, func(f File) bool { return !isICalFileName(f.Name) })
 	if !hasYAMLFile && countProblemsAtLevel(problems, LevelError) == 0 {
-		problems = append(problems, saltpeter.Problem{
+		problems = append(problems, model.Problem{
 			File:    dir,
 			Level:   LevelError,
 			Message: "contains no *.yaml file",
@@ -81,8 +81,8 @@ func IsReadWithDirectory(path string) bool {
 func LoadFile(path string) *Result {
 	data, err := readFile(path)
 	if err != nil {
-		problem := saltpeter.Problem{File: path, Level: LevelError, Message: stripPathFromError(err).Error()}
-		return new(parseCache).load(nil, []saltpeter.Problem{problem})
+		problem := model.Problem{File: path, Level: LevelError, Message: stripPathFromError(err).Error()}
+		return new(parseCache).load(nil, []model.Problem{problem})
 	}
 
 	result := Parse([]File{{Name: "jobs.yaml", Data: data}}).CheckAlone()
@@ -148,12 +148,12 @@ func stripPathFromError(err error) error {
 var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml|yam|ymal|yalm)(?:\.txt)?\s*$`)
 
 // wrongExtensionWarning returns a warning if a file's name has a mistaken extension.
-func wrongExtensionWarning(name string) (_ saltpeter.Problem, found bool) {
+func wrongExtensionWarning(name string) (_ model.Problem, found bool) {
 	match := wrongExtensionPattern.FindStringSubmatch(name)
 	if match == nil {
-		return saltpeter.Problem{}, false
+		return model.Problem{}, false
 	}
-	return saltpeter.Problem{
+	return model.Problem{
 		File: name, Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
 		Hint: "rename it to " + match[1] + ".yaml", Ignored: true,
 	}, true
@@ -161,11 +161,11 @@ func wrongExtensionWarning(name string) (_ saltpeter.Problem, found bool) {
 
 // ignoredEntryWarning returns a warning if an entry of dir looks like configuration but is not read. Examples are a
 // file named jobs.yml, and a subdirectory that contains YAML files.
-func ignoredEntryWarning(dir string, entry os.DirEntry) (_ saltpeter.Problem, found bool) {
+func ignoredEntryWarning(dir string, entry os.DirEntry) (_ model.Problem, found bool) {
 	if warning, found := wrongExtensionWarning(entry.Name()); found && !entry.IsDir() {
 		return warning, true
 	}
-	p := saltpeter.Problem{File: entry.Name(), Level: LevelWarning, Ignored: true}
+	p := model.Problem{File: entry.Name(), Level: LevelWarning, Ignored: true}
 
 	// Anything but a regular file may be a directory, or a symlink to one.
 	if entry.Type().IsRegular() {

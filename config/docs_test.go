@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // docs/jobs.md and docs/configuration.md must have a table row for every key and setting, with the current default.
@@ -41,7 +41,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 		assertHasLine(jobs, fmt.Sprintf("| `%s` |", key))
 	}
 	settings := section("configuration.md", "Settings of the cluster")
-	defaults := reflect.ValueOf(saltpeter.DefaultSettings().WithMonthOfHistory())
+	defaults := reflect.ValueOf(model.DefaultSettings().WithMonthOfHistory())
 	for i := range defaults.NumField() {
 		key, _, _ := strings.Cut(defaults.Type().Field(i).Tag.Get("json"), ",")
 		value := defaultCell(defaults.Field(i).Interface())
@@ -49,7 +49,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 		case "written":
 			continue
 		case "history_delay": // 0 means the default
-			value = defaultCell(new(saltpeter.Settings).DeletionDelay())
+			value = defaultCell(new(model.Settings).DeletionDelay())
 		case "min_voters": // likewise
 			value = tableCell("3")
 		case "none_waits": // the YAML key has the opposite meaning
@@ -94,8 +94,8 @@ func defaultCell(v any) string {
 		return tableCell(units.FormatDuration(v))
 	case int64:
 		return tableCell(units.FormatSize(v))
-	case []string, []saltpeter.SaltAPI, saltpeter.SearchAccess, *saltpeter.OIDC, []saltpeter.Channel,
-		map[string]saltpeter.Resource:
+	case []string, []model.SaltAPI, model.SearchAccess, *model.OIDC, []model.Channel,
+		map[string]model.Resource:
 		return tableCell("")
 	default:
 		return tableCell(fmt.Sprint(v))

@@ -6,13 +6,13 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Format renders problems as plain text for a terminal. Each problem shows its position and message, then the source
 // line with carets under the offending text, and a hint.
-func Format(problems []saltpeter.Problem) string {
+func Format(problems []model.Problem) string {
 	var b strings.Builder
 	for _, p := range problems {
 		formatProblem(&b, p)
@@ -20,7 +20,7 @@ func Format(problems []saltpeter.Problem) string {
 	return b.String()
 }
 
-func formatProblem(b *strings.Builder, p saltpeter.Problem) {
+func formatProblem(b *strings.Builder, p model.Problem) {
 	hasSourceLine := p.Line != 0 && p.Source != ""
 	hasValidColumn := 1 <= p.Col && p.Col <= len(p.Source)+1
 	if !hasSourceLine || !hasValidColumn {
@@ -44,7 +44,7 @@ func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 }
 
 // underlineWidth returns how many characters of the source line to underline for a problem.
-func underlineWidth(p saltpeter.Problem) int {
+func underlineWidth(p model.Problem) int {
 	start := p.Col - 1
 	end := min(start+p.Len, len(p.Source))
 	return max(1, utf8.RuneCountInString(p.Source[start:end]))

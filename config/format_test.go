@@ -3,11 +3,11 @@ package config
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestFormat(t *testing.T) {
-	problems := []saltpeter.Problem{
+	problems := []model.Problem{
 		{
 			File:    "db.yaml",
 			Line:    14,

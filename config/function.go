@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/saltargs"
-	"github.com/syscollective/saltpeter/internal/saltstate"
-	"github.com/syscollective/saltpeter/internal/script"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/salt/saltargs"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/script"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // Instead of a shell command, a job can call a Salt function, as in "function: state.apply nginx test=True". Saltpeter

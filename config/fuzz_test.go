@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // For any input, loading must return, report valid positions, and accept only jobs that can be scheduled and stored.
@@ -44,19 +44,19 @@ func FuzzLoad(f *testing.F) {
 }
 
 // assertValidJob checks that an accepted job meets the assumptions of the other packages.
-func assertValidJob(t *testing.T, j *saltpeter.Job) {
+func assertValidJob(t *testing.T, j *model.Job) {
 	t.Helper()
 	if err := cronexpr.CompileCached(&j.Schedule).Err(); err != nil {
 		t.Errorf("job %s has an invalid schedule: %v", j.Name, err)
 	}
-	if err := saltpeter.CheckJobName(j.Name); err != nil {
+	if err := model.CheckJobName(j.Name); err != nil {
 		t.Error(err)
 	}
 	b, err := j.Encode()
 	if err != nil || !json.Valid(j.Written) {
 		t.Errorf("job %s: err = %v, Written = %s; want no error and valid JSON", j.Name, err, j.Written)
 	}
-	if roundTripped, err := saltpeter.DecodeJob(b); err != nil || roundTripped.Name != j.Name {
+	if roundTripped, err := model.DecodeJob(b); err != nil || roundTripped.Name != j.Name {
 		t.Errorf("job %s does not survive an encoding round trip: %v", j.Name, err)
 	}
 	if strings.TrimSpace(j.Command) == "" || len(j.Targets) == 0 {

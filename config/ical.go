@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/config/internal/ical"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // iCalExtension is the file extension of iCalendar files, the format in which holidays are commonly published.

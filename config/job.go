@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -45,20 +45,20 @@ var jobKeys = append([]string{
 //   - warn and reportError take a field, a hint on how to fix the problem, and then the message.
 type jobReader struct {
 	*mapReader
-	job *saltpeter.Job
+	job *model.Job
 }
 
 // readJob converts the top-level YAML entry f to a job, and adds any problems to rep. The job must not be used if there
 // were errors.
 func readJob(
 	rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler,
-) *saltpeter.Job {
+) *model.Job {
 	pos := f.key.pos()
 	if rep.rejectOversized(f, "the job is too large", oversizedJobHint(f)) {
-		return &saltpeter.Job{Name: f.name, Group: defaultGroup(pos.src.name)}
+		return &model.Job{Name: f.name, Group: defaultGroup(pos.src.name)}
 	}
 
-	job := &saltpeter.Job{
+	job := &model.Job{
 		Name:    f.name,
 		Group:   defaultGroup(pos.src.name),
 		Source:  fmt.Sprintf("%s:%d", pos.src.name, pos.line),
@@ -183,7 +183,7 @@ func (r jobReader) readBatchSize() {
 		r.reportError(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.describe())
 		return
 	}
-	r.job.Batch = saltpeter.Batch{Size: int(n), Percent: true}
+	r.job.Batch = model.Batch{Size: int(n), Percent: true}
 }
 
 // readRunLimits reads the keys that limit a run's time and output. Some take their defaults from the settings s.
@@ -246,11 +246,11 @@ func (r jobReader) readOverlapOptions() {
 	}
 
 	// The default mode, "job", leaves both Overlap and Queue empty.
-	mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait, saltpeter.QueueReplace)
+	mode := r.readChoice("overlap", "job", model.OverlapMachine, model.QueueWait, model.QueueReplace)
 	switch mode {
-	case saltpeter.OverlapMachine:
+	case model.OverlapMachine:
 		r.job.Overlap = mode
-	case saltpeter.QueueWait, saltpeter.QueueReplace:
+	case model.QueueWait, model.QueueReplace:
 		r.job.Queue = mode
 	}
 
@@ -259,7 +259,7 @@ func (r jobReader) readOverlapOptions() {
 }
 
 // readAllowOverlap reads the "allow_overlap" key. It lets runs overlap only if its value is the exact sentence in
-// [saltpeter.AllowOverlapPhrase].
+// [model.AllowOverlapPhrase].
 func (r jobReader) readAllowOverlap() {
 	f, ok := r.lookUpKey("allow_overlap")
 	if !ok {
@@ -267,11 +267,11 @@ func (r jobReader) readAllowOverlap() {
 	}
 
 	text := f.val.text
-	r.job.AllowOverlap = f.val.kind == kindString && text == saltpeter.AllowOverlapPhrase
+	r.job.AllowOverlap = f.val.kind == kindString && text == model.AllowOverlapPhrase
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
-		r.markMisread(r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
+		r.markMisread(r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", model.AllowOverlapPhrase),
 			"overlap stays off: the value must match the required sentence exactly"))
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
@@ -287,19 +287,19 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 
 	// The "start" key must agree with "use_wrapper". With "claim", the wrapper asks the cluster for permission to start
 	// the command. With "direct", nothing asks, which only works without the wrapper.
-	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
+	j.Start = r.readChoice("start", model.StartClaim, model.StartDirect)
 	startField, hasStart := r.lookUpKey("start")
-	if j.UseWrapper && j.Start == saltpeter.StartDirect {
+	if j.UseWrapper && j.Start == model.StartDirect {
 		r.reportError(startField, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
 
 	if !j.UseWrapper {
-		if hasStart && j.Start == saltpeter.StartClaim {
+		if hasStart && j.Start == model.StartClaim {
 			r.reportError(startField, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
 				"start: claim needs the wrapper")
 		}
-		j.Start = saltpeter.StartDirect
+		j.Start = model.StartDirect
 		for _, name := range []string{"secrets", "limits"} {
 			if f, ok := r.lookUpKey(name); ok {
 				r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
@@ -346,7 +346,7 @@ func (r jobReader) readGroup() {
 		return
 	}
 	name := f.val.text
-	if saltpeter.CheckJobName(name) != nil { // groups follow the same naming rules as jobs
+	if model.CheckJobName(name) != nil { // groups follow the same naming rules as jobs
 		r.warnIgnored(f, "write a name, or leave it out",
 			"is not a valid group name: the group is %s, the file's name, as in the Python program", r.job.Group)
 		return

@@ -7,8 +7,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // readCommand reads the job's command or function, and the environment in which it runs.
@@ -150,7 +150,7 @@ func (r *mapReader) checkScript(f yamlField, command *script.Command) {
 // noteRunner adds one of the [Result.RunnerNotes].
 func (r *mapReader) noteRunner(f yamlField, message string) {
 	if !r.isUntrusted {
-		note := saltpeter.Problem{File: f.key.src.name, Line: f.key.line, Col: f.key.charCol, Path: r.keyPath(f.name)}
+		note := model.Problem{File: f.key.src.name, Line: f.key.line, Col: f.key.charCol, Path: r.keyPath(f.name)}
 		note.Level, note.Message = LevelNote, message
 		r.runnerNotes = append(r.runnerNotes, note)
 	}

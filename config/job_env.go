@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // readEnv reads a job's environment variables. Values are used exactly as written. They may be secrets, so messages

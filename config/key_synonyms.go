@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // Users who know other schedulers often write keys that Saltpeter doesn't have, such as "cmd" for "command". Such keys

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"unicode"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // settingKeys returns the valid keys of the saltpeter_config section.
@@ -17,7 +17,7 @@ var settingKeys = sync.OnceValue(func() map[string]bool {
 	emptySection := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	r := settingsReader{
 		newMapReader(new(problemReport), emptySection, configKey),
-		&settingsWithJobDefaults{Settings: saltpeter.DefaultSettings()},
+		&settingsWithJobDefaults{Settings: model.DefaultSettings()},
 	}
 	r.readAll()
 	return sets.Of(r.used)

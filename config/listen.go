@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ListenerAddresses holds the addresses on which a node listens. All except Socket have the form host:port.
@@ -25,7 +25,7 @@ type ListenerAddresses struct {
 //
 // The API is always reachable on loopback: at 127.0.0.1, unless --bind names another loopback address. The -a flag or
 // the api_ws setting opens the API to the network as well.
-func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
+func ListenAddresses(n Node, s model.Settings) ListenerAddresses {
 	apiPort := s.APIPort
 	if n.isSet("port") {
 		apiPort = n.APIPort
@@ -55,7 +55,7 @@ func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 }
 
 // apiAddresses returns the addresses of the HTTP API. bind is the value of --bind, or "" if that is not set.
-func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string {
+func apiAddresses(n Node, s model.Settings, bind string, port int) []string {
 	loopback := "127.0.0.1"
 	if isLoopback(bind) {
 		loopback = bind
@@ -111,7 +111,7 @@ func (l ListenerAddresses) Check(standalone bool) error {
 	for i, a := range listeners {
 		for _, b := range listeners[i+1:] {
 			if a.name != b.name && addressesOverlap(a.addr, b.addr) {
-				return saltpeter.Errorf(saltpeter.CodeConfig,
+				return model.Errorf(model.CodeConfig,
 					"%s and %s would both listen on %s", a.name, b.name, a.addr).WithHint(hint)
 			}
 		}
@@ -132,7 +132,7 @@ func addressesOverlap(a, b string) bool {
 // ApplySearchOverrides returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied.
 // The node proposes that copy as the cluster's settings. These are therefore the only node options that affect the
 // whole cluster.
-func (n Node) ApplySearchOverrides(s saltpeter.Settings) saltpeter.Settings {
+func (n Node) ApplySearchOverrides(s model.Settings) model.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch
 	}

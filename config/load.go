@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Top-level keys that name sections rather than jobs.
@@ -28,11 +28,11 @@ type File struct {
 
 // Result is the parsed and validated contents of a configuration directory.
 type Result struct {
-	Jobs        []*saltpeter.Job // the jobs without errors, sorted by name
-	Refused     []string         // the names of the jobs with errors
-	Settings    saltpeter.Settings
-	Maintenance saltpeter.FileMaintenance // filled in even if the files have errors
-	Problems    []saltpeter.Problem       // sorted by file and position
+	Jobs        []*model.Job // the jobs without errors, sorted by name
+	Refused     []string     // the names of the jobs with errors
+	Settings    model.Settings
+	Maintenance model.FileMaintenance // filled in even if the files have errors
+	Problems    []model.Problem       // sorted by file and position
 	// Digest is the hex SHA-256 of the file names and contents. It is empty if the files could not all be read.
 	Digest string
 	Files  []string // the file names, sorted
@@ -43,7 +43,7 @@ type Result struct {
 	// files. Only then may a caller end the maintenance of something that the field doesn't list.
 	MaintenanceWhole bool
 	// RunnerNotes names the commands that don't simply run with /bin/sh. Nodes don't show these notes.
-	RunnerNotes []saltpeter.Problem
+	RunnerNotes []model.Problem
 
 	isLegacy   bool            // the files seem to be written for the Python Saltpeter
 	suspects   []suspectedTypo // for CheckAgainst
@@ -79,9 +79,9 @@ func (c *parseCache) parse(files []File) *Result {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 
-	var problems []saltpeter.Problem
+	var problems []model.Problem
 	addError := func(name, message, hint string) {
-		problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
+		problems = append(problems, model.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
 	}
 	for i, f := range files {
 		switch {
@@ -141,7 +141,7 @@ func (r *Result) addProblem(level string, pos sourcePosition, path, hint, messag
 }
 
 // AddProblem adds a problem that a node has found.
-func (r *Result) AddProblem(p saltpeter.Problem) {
+func (r *Result) AddProblem(p model.Problem) {
 	r.Problems = append(r.Problems, p)
 	sortProblems(r.Problems)
 	r.updateCounts()
@@ -162,7 +162,7 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 	}
 	allFilesEmpty := len(files) > 0 && !hasUnreadableFiles && !l.hasContent
 	if allFilesEmpty {
-		r.Problems = append(r.Problems, saltpeter.Problem{
+		r.Problems = append(r.Problems, model.Problem{
 			File:    files[0].Name,
 			Level:   LevelError,
 			Message: "all files are empty",

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // loadTimeout is the time limit for loading the configuration. Even 10,000 jobs load within a second, so this is a last
@@ -34,7 +34,7 @@ func (w *configLoadWatchdog) setCurrentFile(file string) {
 // file can't take down the node.
 //
 // readProblems are the problems found while reading the files. They are included in the Result.
-func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
+func (c *parseCache) load(files []File, readProblems []model.Problem) *Result {
 	// Load in another goroutine. It gets a shallow copy of the cache, because it may keep running after a timeout.
 	watchdog := new(configLoadWatchdog)
 	cacheCopy := *c
@@ -49,7 +49,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 		loaded <- cacheCopy.parseAndValidate(files, readProblems, watchdog)
 	}()
 
-	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
+	failure := model.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {
 	case result := <-loaded:
 		*c = cacheCopy
@@ -69,10 +69,10 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 }
 
 // resultOfFailedLoad returns the Result of a load that panicked or timed out. It has no jobs, and the default settings.
-func resultOfFailedLoad(failure saltpeter.Problem, files []File, readProblems []saltpeter.Problem) *Result {
+func resultOfFailedLoad(failure model.Problem, files []File, readProblems []model.Problem) *Result {
 	result := &Result{
-		Settings: saltpeter.DefaultSettings(),
-		Problems: append([]saltpeter.Problem{failure}, readProblems...),
+		Settings: model.DefaultSettings(),
+		Problems: append([]model.Problem{failure}, readProblems...),
 	}
 	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
 	l := &loader{hasContent: true} // avoids the error "all files are empty"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -48,7 +48,7 @@ func assertGolden(t *testing.T, name, got string) {
 
 // assertValidPosition checks that a problem's source line matches the file, and that the underlined range is within
 // that line.
-func assertValidPosition(t *testing.T, dir string, p saltpeter.Problem) {
+func assertValidPosition(t *testing.T, dir string, p model.Problem) {
 	t.Helper()
 	if p.Line == 0 {
 		return
@@ -98,14 +98,14 @@ func TestJobDefaults(t *testing.T) {
 	}
 	got := *mustFindJob(t, r, "j")
 	got.Written = nil
-	want := saltpeter.Job{
+	want := model.Job{
 		Name:       "j",
 		Group:      "x",
 		Command:    "c",
 		Targets:    []string{"*"},
 		TargetType: "glob",
 		Timeout:    time.Hour,
-		Schedule: saltpeter.Schedule{
+		Schedule: model.Schedule{
 			Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*", Written: "@daily",
 		},
 		KillGrace:       3 * time.Second,
@@ -113,7 +113,7 @@ func TestJobDefaults(t *testing.T) {
 		OutputLimit:     64 << 10,
 		WaitForChildren: true,
 		UseWrapper:      true,
-		Start:           saltpeter.StartClaim,
+		Start:           model.StartClaim,
 		WrapperPath:     "/opt/w",
 		WrapperLogLevel: "debug",
 		WrapperLogDir:   "/tmp/l",
@@ -125,7 +125,7 @@ func TestJobDefaults(t *testing.T) {
 	}
 }
 
-func mustEncode(t *testing.T, j *saltpeter.Job) string {
+func mustEncode(t *testing.T, j *model.Job) string {
 	t.Helper()
 	b, err := j.Encode()
 	if err != nil {
@@ -138,101 +138,101 @@ func mustEncode(t *testing.T, j *saltpeter.Job) string {
 func TestJobKeys(t *testing.T) {
 	tests := []struct {
 		keys string
-		ok   func(j *saltpeter.Job) bool
+		ok   func(j *model.Job) bool
 	}{
-		{"user: root\ncwd: /tmp", func(j *saltpeter.Job) bool { return j.User == "root" && j.Cwd == "/tmp" }},
-		{"shell: pwsh", func(j *saltpeter.Job) bool {
-			return j.Shell == saltpeter.ShellPwsh && !j.UseWrapper && j.Start == saltpeter.StartDirect
+		{"user: root\ncwd: /tmp", func(j *model.Job) bool { return j.User == "root" && j.Cwd == "/tmp" }},
+		{"shell: pwsh", func(j *model.Job) bool {
+			return j.Shell == model.ShellPwsh && !j.UseWrapper && j.Start == model.StartDirect
 		}},
-		{"shell: /bin/bash", func(j *saltpeter.Job) bool { return j.Shell == "" && j.UseWrapper }},
-		{"user: 1000", func(j *saltpeter.Job) bool { return j.User == "1000" }},
-		{"timeout: 0", func(j *saltpeter.Job) bool { return j.Timeout == 0 }},
-		{"timeout: 1h30m", func(j *saltpeter.Job) bool { return j.Timeout == 90*time.Minute }},
-		{"timeout: 0.5", func(j *saltpeter.Job) bool { return j.Timeout == 500*time.Millisecond }},
-		{"timeout: '90'", func(j *saltpeter.Job) bool { return j.Timeout == 90*time.Second }},
-		{"timeout:", func(j *saltpeter.Job) bool { return j.Timeout == time.Hour }},
-		{"hard_timeout: 240", func(j *saltpeter.Job) bool { return j.Timeout == 4*time.Minute }},
-		{"hard_timeout: 0", func(j *saltpeter.Job) bool { return j.Timeout == 0 }},
-		{"hard_timeout: 240\ntimeout: 1d", func(j *saltpeter.Job) bool { return j.Timeout == 24*time.Hour }},
-		{"soft_timeout: 120", func(j *saltpeter.Job) bool {
+		{"shell: /bin/bash", func(j *model.Job) bool { return j.Shell == "" && j.UseWrapper }},
+		{"user: 1000", func(j *model.Job) bool { return j.User == "1000" }},
+		{"timeout: 0", func(j *model.Job) bool { return j.Timeout == 0 }},
+		{"timeout: 1h30m", func(j *model.Job) bool { return j.Timeout == 90*time.Minute }},
+		{"timeout: 0.5", func(j *model.Job) bool { return j.Timeout == 500*time.Millisecond }},
+		{"timeout: '90'", func(j *model.Job) bool { return j.Timeout == 90*time.Second }},
+		{"timeout:", func(j *model.Job) bool { return j.Timeout == time.Hour }},
+		{"hard_timeout: 240", func(j *model.Job) bool { return j.Timeout == 4*time.Minute }},
+		{"hard_timeout: 0", func(j *model.Job) bool { return j.Timeout == 0 }},
+		{"hard_timeout: 240\ntimeout: 1d", func(j *model.Job) bool { return j.Timeout == 24*time.Hour }},
+		{"soft_timeout: 120", func(j *model.Job) bool {
 			return j.SoftTimeout == 2*time.Minute && j.Timeout == time.Hour
 		}},
-		{"overlap: machine", func(j *saltpeter.Job) bool { return j.Overlap == "machine" && j.MayOverlap() }},
-		{"overlap: job", func(j *saltpeter.Job) bool { return j.Overlap == "" }},
+		{"overlap: machine", func(j *model.Job) bool { return j.Overlap == "machine" && j.MayOverlap() }},
+		{"overlap: job", func(j *model.Job) bool { return j.Overlap == "" }},
 		{"batch_size: 5\nstop_after_failures: 3",
-			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.MachineLimit{Machines: 3} }},
+			func(j *model.Job) bool { return j.StopAfter == model.MachineLimit{Machines: 3} }},
 		{"batch_size: 5\nstop_after_failures: 2.5%",
-			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.MachineLimit{Share: 250} }},
-		{"splay: 10m", func(j *saltpeter.Job) bool { return j.Splay == 10*time.Minute }},
-		{"catch_up: 20h", func(j *saltpeter.Job) bool { return j.CatchUp == 20*time.Hour }},
-		{"catch_up: false", func(j *saltpeter.Job) bool { return j.CatchUp == 0 }},
-		{"retry: 2", func(j *saltpeter.Job) bool { return j.Retry == saltpeter.Retry{Times: 2, Delay: time.Minute} }},
-		{"retry: {times: 3, delay: 5m, lost: true}", func(j *saltpeter.Job) bool {
-			return j.Retry == saltpeter.Retry{Times: 3, Delay: 5 * time.Minute, Lost: true}
+			func(j *model.Job) bool { return j.StopAfter == model.MachineLimit{Share: 250} }},
+		{"splay: 10m", func(j *model.Job) bool { return j.Splay == 10*time.Minute }},
+		{"catch_up: 20h", func(j *model.Job) bool { return j.CatchUp == 20*time.Hour }},
+		{"catch_up: false", func(j *model.Job) bool { return j.CatchUp == 0 }},
+		{"retry: 2", func(j *model.Job) bool { return j.Retry == model.Retry{Times: 2, Delay: time.Minute} }},
+		{"retry: {times: 3, delay: 5m, lost: true}", func(j *model.Job) bool {
+			return j.Retry == model.Retry{Times: 3, Delay: 5 * time.Minute, Lost: true}
 		}},
-		{"retry: {times: 0}", func(j *saltpeter.Job) bool { return j.Retry == saltpeter.Retry{} }},
-		{"kill_grace: 0", func(j *saltpeter.Job) bool { return j.KillGrace == 0 }},
-		{"misfire_grace: 2h", func(j *saltpeter.Job) bool { return j.MisfireGrace == 2*time.Hour }},
-		{"output_limit: 2MiB", func(j *saltpeter.Job) bool { return j.OutputLimit == 2<<20 }},
-		{"number_of_targets: 3", func(j *saltpeter.Job) bool { return j.NumberOfTargets == 3 }},
-		{"batch_size: 7", func(j *saltpeter.Job) bool { return j.Batch == saltpeter.Batch{Size: 7} }},
-		{"batch_size: 10%", func(j *saltpeter.Job) bool { return j.Batch == saltpeter.Batch{Size: 10, Percent: true} }},
-		{"allow_overlap: i know what i am doing!", func(j *saltpeter.Job) bool { return j.AllowOverlap }},
-		{"allow_overlap: true", func(j *saltpeter.Job) bool { return !j.AllowOverlap }},
-		{"lockfile: /run/x", func(j *saltpeter.Job) bool { return j.Lockfile == "/run/x" }},
-		{"wait_for_children: no", func(j *saltpeter.Job) bool { return !j.WaitForChildren }},
-		{"use_wrapper: off", func(j *saltpeter.Job) bool { return !j.UseWrapper && j.Start == saltpeter.StartDirect }},
+		{"retry: {times: 0}", func(j *model.Job) bool { return j.Retry == model.Retry{} }},
+		{"kill_grace: 0", func(j *model.Job) bool { return j.KillGrace == 0 }},
+		{"misfire_grace: 2h", func(j *model.Job) bool { return j.MisfireGrace == 2*time.Hour }},
+		{"output_limit: 2MiB", func(j *model.Job) bool { return j.OutputLimit == 2<<20 }},
+		{"number_of_targets: 3", func(j *model.Job) bool { return j.NumberOfTargets == 3 }},
+		{"batch_size: 7", func(j *model.Job) bool { return j.Batch == model.Batch{Size: 7} }},
+		{"batch_size: 10%", func(j *model.Job) bool { return j.Batch == model.Batch{Size: 10, Percent: true} }},
+		{"allow_overlap: i know what i am doing!", func(j *model.Job) bool { return j.AllowOverlap }},
+		{"allow_overlap: true", func(j *model.Job) bool { return !j.AllowOverlap }},
+		{"lockfile: /run/x", func(j *model.Job) bool { return j.Lockfile == "/run/x" }},
+		{"wait_for_children: no", func(j *model.Job) bool { return !j.WaitForChildren }},
+		{"use_wrapper: off", func(j *model.Job) bool { return !j.UseWrapper && j.Start == model.StartDirect }},
 		{"use_wrapper: off\nstart: direct",
-			func(j *saltpeter.Job) bool { return !j.UseWrapper && j.Start == saltpeter.StartDirect }},
+			func(j *model.Job) bool { return !j.UseWrapper && j.Start == model.StartDirect }},
 		{"wrapper_path: /w\nwrapper_loglevel: debug\nwrapper_logdir: /l\nsaltpeter_server_host: h",
-			func(j *saltpeter.Job) bool {
+			func(j *model.Job) bool {
 				return j.WrapperPath == "/w" && j.WrapperLogLevel == "debug" && j.WrapperLogDir == "/l" &&
 					j.ServerHost == "h"
 			}},
-		{"finish_within: 3h\nheartbeat_url: 'https://hc.example/x?a=b'", func(j *saltpeter.Job) bool {
+		{"finish_within: 3h\nheartbeat_url: 'https://hc.example/x?a=b'", func(j *model.Job) bool {
 			return j.FinishWithin == 3*time.Hour && j.HeartbeatURL == "https://hc.example/x?a=b"
 		}},
 		// See notify_test.go for more cases.
 		{"notify: []\nnotify_after: 3",
-			func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
-		{"notify_output: []", func(j *saltpeter.Job) bool { return len(j.NotifyOutput) == 0 }},
-		{"group: web", func(j *saltpeter.Job) bool { return j.Group == "web" }},
-		{"group: ''", func(j *saltpeter.Job) bool { return j.Group == "x" }},
-		{"group: [a]", func(j *saltpeter.Job) bool { return j.Group == "x" }},
+			func(j *model.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
+		{"notify_output: []", func(j *model.Job) bool { return len(j.NotifyOutput) == 0 }},
+		{"group: web", func(j *model.Job) bool { return j.Group == "web" }},
+		{"group: ''", func(j *model.Job) bool { return j.Group == "x" }},
+		{"group: [a]", func(j *model.Job) bool { return j.Group == "x" }},
 		{"soft_timeout: none\ntimeout: None",
-			func(j *saltpeter.Job) bool { return j.SoftTimeout == 0 && j.Timeout == 0 }},
-		{"user: a\nuser: b", func(j *saltpeter.Job) bool { return j.User == "b" }},
-		{"env: {A: [a, 'b c', 1, yes, ~], B: {k: \"it's\"}, C: [\"\\t'\\\"\"]}", func(j *saltpeter.Job) bool {
+			func(j *model.Job) bool { return j.SoftTimeout == 0 && j.Timeout == 0 }},
+		{"user: a\nuser: b", func(j *model.Job) bool { return j.User == "b" }},
+		{"env: {A: [a, 'b c', 1, yes, ~], B: {k: \"it's\"}, C: [\"\\t'\\\"\"]}", func(j *model.Job) bool {
 			return j.Env["A"] == "['a', 'b c', 1, True, None]" && j.Env["B"] == `{'k': "it's"}` &&
 				j.Env["C"] == `['\t\'"']`
 		}},
-		{"timezone: Europe/Bucharest\nday_match: or", func(j *saltpeter.Job) bool {
+		{"timezone: Europe/Bucharest\nday_match: or", func(j *model.Job) bool {
 			return j.Schedule.Timezone == "Europe/Bucharest" && j.Schedule.MatchAny
 		}},
-		{"every: 2 weeks from 2026-01-10\nexcept: [2026-12-24, 25 Dec .. 2 January]", func(j *saltpeter.Job) bool {
+		{"every: 2 weeks from 2026-01-10\nexcept: [2026-12-24, 25 Dec .. 2 January]", func(j *model.Job) bool {
 			return j.Schedule.Every == "2 weeks from 2026-01-10" && j.Schedule.Except == "2026-12-24,25 dec..2 jan"
 		}},
 		{
 			"secrets: {A: {file: /a}, B: {pillar: 'x:y'}}\n" +
 				"limits: {memory: 2GiB, cpus: 1.5, nofile: 65536, core: unlimited, cpu: 10m}",
-			func(j *saltpeter.Job) bool {
-				return j.Secrets["A"] == saltpeter.Secret{File: "/a"} &&
-					j.Secrets["B"] == saltpeter.Secret{Pillar: "x:y"} &&
-					maps.Equal(j.Limits, saltpeter.Limits{
-						"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "core": saltpeter.Unlimited, "cpu": 600,
+			func(j *model.Job) bool {
+				return j.Secrets["A"] == model.Secret{File: "/a"} &&
+					j.Secrets["B"] == model.Secret{Pillar: "x:y"} &&
+					maps.Equal(j.Limits, model.Limits{
+						"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "core": model.Unlimited, "cpu": 600,
 					})
 			},
 		},
 		{"overlap: wait\nstart_within: 1h",
-			func(j *saltpeter.Job) bool { return j.Queue == "wait" && j.StartWithin == time.Hour && !j.MayOverlap() }},
-		{"overlap: replace", func(j *saltpeter.Job) bool { return j.Queue == "replace" }},
+			func(j *model.Job) bool { return j.Queue == "wait" && j.StartWithin == time.Hour && !j.MayOverlap() }},
+		{"overlap: replace", func(j *model.Job) bool { return j.Queue == "replace" }},
 		{"parameters: {VERSION: '\\d+'}\nenv: {VERSION: 7}",
-			func(j *saltpeter.Job) bool { return j.Parameters["VERSION"] == `\d+` }},
-		{"env: {A: true, B: 010, C: 1.50, D: x}", func(j *saltpeter.Job) bool {
+			func(j *model.Job) bool { return j.Parameters["VERSION"] == `\d+` }},
+		{"env: {A: true, B: 010, C: 1.50, D: x}", func(j *model.Job) bool {
 			return j.Env["A"] == "true" && j.Env["B"] == "010" && j.Env["C"] == "1.50" && j.Env["D"] == "x"
 		}},
-		{"number_of_targets: 05", func(j *saltpeter.Job) bool { return j.NumberOfTargets == 5 }},
-		{"unheard_of: {a: [1, on, 2025-01-01]}", func(j *saltpeter.Job) bool {
+		{"number_of_targets: 05", func(j *model.Job) bool { return j.NumberOfTargets == 5 }},
+		{"unheard_of: {a: [1, on, 2025-01-01]}", func(j *model.Job) bool {
 			return strings.Contains(string(j.Written), `"unheard_of":{"a":[1,true,"2025-01-01"]}`)
 		}},
 	}
@@ -735,7 +735,7 @@ func TestSettingsValidation(t *testing.T) {
 		t.Errorf("valid settings have problems:\n%s", r)
 	}
 	r = loadYAML("saltpeter_config: {salt_launch: saltpeter.launch}\n")
-	if !r.OK() || len(r.Problems) > 0 || r.Settings.SaltLaunch != saltpeter.SaltLaunchModule {
+	if !r.OK() || len(r.Problems) > 0 || r.Settings.SaltLaunch != model.SaltLaunchModule {
 		t.Errorf("settings = %+v, want SaltLaunchModule and no problems\n%s", r.Settings, r)
 	}
 	r = loadYAML("saltpeter_config: {launcher: local, salt_launch: saltpeter.launch}\n")

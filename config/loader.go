@@ -9,8 +9,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config/internal/ical"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A load has two steps. First, parseFile parses each file on its own, and sorts its top-level entries into jobs and
@@ -242,12 +242,12 @@ func (r *Result) recordSettingPositions(configSection *yamlValue) {
 
 // readJobsInto adds the valid jobs to out.Jobs, and the names of the invalid ones to out.Refused. It returns all jobs,
 // valid or not.
-func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, cache *parseCache) []*saltpeter.Job {
+func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, cache *parseCache) []*model.Job {
 	const percentAlreadyDone = 50 // parsing the files was the first half of the load
 	schedules := &scheduleCompiler{cache: map[scheduleInput]scheduleCompileResult{}}
 	schedules.calendars = settings.calendars
 
-	var allJobs []*saltpeter.Job
+	var allJobs []*model.Job
 	for i, entry := range l.entries {
 		if l.mustStop() {
 			break
@@ -270,7 +270,7 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 			entry.report = problemReport{} // no later load uses this cache
 		}
 	}
-	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(out.Jobs, func(a, b *model.Job) int { return strings.Compare(a.Name, b.Name) })
 	return allJobs
 }
 

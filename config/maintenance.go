@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // A saltpeter_maintenance section stops new runs from starting, either everywhere or for some machines, groups or jobs:
@@ -30,7 +30,7 @@ const (
 // maintenanceReader merges the saltpeter_maintenance sections of all files.
 type maintenanceReader struct {
 	*problemReport
-	out                 saltpeter.FileMaintenance
+	out                 model.FileMaintenance
 	globalOn, globalOff *yamlField                // the first "global: true" and the first "global: false", or nil
 	positions           map[string]sourcePosition // the file position of each machine name
 }
@@ -43,7 +43,7 @@ type validMaintenanceNames struct{ machines, groups, jobs map[string]bool }
 // returns the position of each machine name in the files.
 func readMaintenance(
 	rep *problemReport, sections []yamlField, known validMaintenanceNames,
-) (saltpeter.FileMaintenance, map[string]sourcePosition) {
+) (model.FileMaintenance, map[string]sourcePosition) {
 	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
 	for _, section := range sections {
 		m.readSection(newMapReader(rep, section.val, maintenanceKey), known)
@@ -169,9 +169,9 @@ func (m *maintenanceReader) warnIfUnknownName(
 	if knownSet == nil || knownSet[name] {
 		return false
 	}
-	if saltpeter.IsPattern(name) {
+	if model.IsPattern(name) {
 		for candidate := range knownSet {
-			if saltpeter.MatchPattern(name, candidate) {
+			if model.MatchPattern(name, candidate) {
 				return false
 			}
 		}
@@ -182,7 +182,7 @@ func (m *maintenanceReader) warnIfUnknownName(
 
 // collectMaintenanceNames returns the names of the jobs, groups and machines that are valid in a saltpeter_maintenance
 // section. The jobs argument lists the jobs that loaded without errors.
-func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) validMaintenanceNames {
+func (l *loader) collectMaintenanceNames(jobs []*model.Job, s *settingsWithJobDefaults) validMaintenanceNames {
 	known := validMaintenanceNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
 		known.jobs[j.Name] = true
@@ -199,7 +199,7 @@ func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJ
 
 	// Only Salt knows the real machines. The files list machines only for the local launcher, which simulates them on
 	// this host.
-	if s.Launcher == saltpeter.LauncherLocal {
+	if s.Launcher == model.LauncherLocal {
 		known.machines = sets.Of(s.LocalMinions)
 	}
 	return known

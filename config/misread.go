@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Text that makes a job do something else than it says is misread. It is an error, unless the active job already has
@@ -48,7 +48,7 @@ func writtenValue(written json.RawMessage, path string) json.RawMessage {
 
 // markMisread records that a warning is about misread text. That text is the value at the warning's path, together with
 // any other keys of the job that cause the problem.
-func (r *mapReader) markMisread(warning saltpeter.Problem, otherKeys ...string) {
+func (r *mapReader) markMisread(warning model.Problem, otherKeys ...string) {
 	if owner := r.owner; owner != nil {
 		keys := append([]string{strings.TrimPrefix(warning.Path, owner.path+".")}, otherKeys...)
 		r.suspect(warning, func(active *activeConfig, _ *Result) bool { return owner.hasNewText(active, keys) })
@@ -57,7 +57,7 @@ func (r *mapReader) markMisread(warning saltpeter.Problem, otherKeys ...string) 
 
 // markMisreadEntry is like markMisread, for a top-level entry that is ignored. Nothing of it is stored, so it is an
 // error in any edit.
-func (r *problemReport) markMisreadEntry(warning saltpeter.Problem) {
+func (r *problemReport) markMisreadEntry(warning model.Problem) {
 	r.suspect(warning, func(active *activeConfig, _ *Result) bool { return active.Number > 0 })
 }
 
@@ -103,11 +103,11 @@ func (r *mapReader) checkLostValues() {
 // CheckAlone returns r as it is without a cluster to compare with: all misread text is an error, except in the Python
 // Saltpeter's format. It also has the [Result.RunnerNotes].
 func (r *Result) CheckAlone() *Result {
-	unknown := &saltpeter.Revision{Number: 1}
+	unknown := &model.Revision{Number: 1}
 	if !r.isLegacy {
 		unknown.Files = r.Files
 	}
-	checked := *r.CheckAgainst(unknown, func(saltpeter.Digest) (*saltpeter.Job, bool) { return nil, false })
+	checked := *r.CheckAgainst(unknown, func(model.Digest) (*model.Job, bool) { return nil, false })
 	checked.Problems = slices.Concat(checked.Problems, r.RunnerNotes)
 	sortProblems(checked.Problems)
 	checked.updateCounts()

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // checkEdit returns the result of an edit, on a cluster that has activated the text before it.
@@ -15,17 +15,17 @@ func checkEdit(t *testing.T, before, after string) *Result {
 	if !active.OK() {
 		t.Fatalf("the files before the edit have errors:\n%s", active)
 	}
-	revision := &saltpeter.Revision{
+	revision := &model.Revision{
 		Number: 1, FilesDigest: active.Digest, Settings: active.Settings, Files: active.UsedFiles,
 	}
-	definitions := map[saltpeter.Digest]*saltpeter.Job{}
+	definitions := map[model.Digest]*model.Job{}
 	for _, job := range active.Jobs {
 		encoded, _ := job.Encode()
-		digest := saltpeter.DigestOf(encoded)
-		definitions[digest], _ = saltpeter.DecodeJob(encoded)
-		revision.Jobs = append(revision.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: digest})
+		digest := model.DigestOf(encoded)
+		definitions[digest], _ = model.DecodeJob(encoded)
+		revision.Jobs = append(revision.Jobs, model.JobDigest{Name: job.Name, Digest: digest})
 	}
-	return loadYAML(after).CheckAgainst(revision, func(digest saltpeter.Digest) (*saltpeter.Job, bool) {
+	return loadYAML(after).CheckAgainst(revision, func(digest model.Digest) (*model.Job, bool) {
 		job, ok := definitions[digest]
 		return job, ok
 	})
@@ -108,7 +108,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 				"new job":      checkEdit(t, otherJob, misread),
 				"config check": loadYAML(misread).CheckAlone(),
 			} {
-				isWanted := func(p saltpeter.Problem) bool {
+				isWanted := func(p model.Problem) bool {
 					return p.Level == LevelError && p.Line == wantLine && p.Hint != ""
 				}
 				if !slices.ContainsFunc(got.Problems, isWanted) {
@@ -119,7 +119,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 				"same files":      checkEdit(t, misread, misread),
 				"another job":     checkEdit(t, misread, misread+"new: {schedule: never, targets: a, command: c}\n"),
 				"another key":     checkEdit(t, misread, strings.Replace(misread, "j:\n", "j:\n  kill_grace: 5s\n", 1)),
-				"first files":     loadYAML(misread).CheckAgainst(&saltpeter.Revision{}, noDefinitions),
+				"first files":     loadYAML(misread).CheckAgainst(&model.Revision{}, noDefinitions),
 				"Python's format": checkEdit(t, otherJob, pythonStart+withCommand(keys)+otherJob),
 				"Python's check":  loadYAML(pythonStart + withCommand(keys) + otherJob).CheckAlone(),
 			} {
@@ -131,7 +131,7 @@ func TestMisreadTextIsAnErrorUnlessActiveJobHasIt(t *testing.T) {
 	}
 }
 
-func noDefinitions(saltpeter.Digest) (*saltpeter.Job, bool) { return nil, false }
+func noDefinitions(model.Digest) (*model.Job, bool) { return nil, false }
 
 func TestSoundTextIsNoError(t *testing.T) {
 	for _, keys := range []string{
@@ -302,7 +302,7 @@ func TestBlankFileIsAnErrorIfItHadContent(t *testing.T) {
 	} {
 		files := Parse([]File{{"a.yaml", []byte(otherJob)}, {"b.yaml", []byte(test.text)}})
 
-		got := files.CheckAgainst(&saltpeter.Revision{Number: 1, Files: test.activeFiles}, noDefinitions)
+		got := files.CheckAgainst(&model.Revision{Number: 1, Files: test.activeFiles}, noDefinitions)
 
 		if got.OK() != test.wantOK || got.MaintenanceWhole != test.wantOK {
 			t.Errorf("%+v: got\n%sand MaintenanceWhole = %t", test, got, got.MaintenanceWhole)

@@ -3,7 +3,7 @@ package config
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Default values of the node settings.
@@ -217,7 +217,7 @@ func (n *Node) options() []nodeOption {
 }
 
 func defaultNode() Node {
-	s := saltpeter.DefaultSettings()
+	s := model.DefaultSettings()
 	return Node{
 		ConfigDir:      DefaultConfigDir,
 		LogDir:         s.LogDir,

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // ReadNode returns the settings of this node. It combines the parsed flags in fs, the environment variables in environ,
@@ -18,7 +18,7 @@ import (
 //
 // fs must have been set up with [AddFlags], and environ has the format of [os.Environ]. For a problem that is not in a
 // file, Problem.File names the flag, variable or setting instead.
-func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
+func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []model.Problem) {
 	n := defaultNode()
 	rep := new(problemReport)
 	n.Version, _ = fs.GetBool("version")
@@ -49,7 +49,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	if n.Name == "" {
 		n.Name, _ = os.Hostname()
 		if n.Name == "" {
-			rep.addProblem(saltpeter.Problem{
+			rep.addProblem(model.Problem{
 				File: "name", Level: LevelError, Message: "the host has no name", Hint: "use --name",
 			})
 		}
@@ -78,13 +78,13 @@ func (n *Node) envValuesByFlagName(environ []string, rep *problemReport) map[str
 		switch {
 		case !isKnown:
 			if suggestion := suggest.DidYouMean(name, knownNames); suggestion != "" {
-				rep.addProblem(saltpeter.Problem{
+				rep.addProblem(model.Problem{
 					File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion,
 				})
 			}
 		case strings.HasPrefix(value, "tcp://"):
 			// Kubernetes and Docker set SALTPETER_PORT automatically if a service is named saltpeter.
-			rep.addProblem(saltpeter.Problem{
+			rep.addProblem(model.Problem{
 				File: name, Level: LevelWarning, Message: "is ignored: a container platform set it",
 			})
 		default:
@@ -122,7 +122,7 @@ func splitCommaList(text string) []string {
 // rep instead.
 func (n *Node) setOption(rep *problemReport, o nodeOption, values []string, source string) {
 	if err := o.parseAndSet(values); err != nil {
-		rep.addProblem(saltpeter.Problem{File: source, Level: LevelError, Message: err.Error()})
+		rep.addProblem(model.Problem{File: source, Level: LevelError, Message: err.Error()})
 		return
 	}
 	n.sources[o.flag] = source
@@ -180,7 +180,7 @@ func (n *Node) readSettingsFile(rep *problemReport, mustExist bool) {
 	case errors.Is(err, os.ErrNotExist) && !mustExist:
 		return
 	case err != nil:
-		rep.addProblem(saltpeter.Problem{
+		rep.addProblem(model.Problem{
 			File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPathFromError(err)),
 		})
 		return

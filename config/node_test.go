@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // readNode reads node settings from a command line, environment variables and the text of a node file. If file is
@@ -197,7 +197,7 @@ func TestNodeFile(t *testing.T) {
 func TestEffective(t *testing.T) {
 	tests := []struct {
 		name, args string
-		set        func(s *saltpeter.Settings)
+		set        func(s *model.Settings)
 		want       string // the API, wrapper, node and gossip addresses
 	}{
 		{"default", "", nil, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
@@ -213,26 +213,26 @@ func TestEffective(t *testing.T) {
 			"127.0.0.1:8888 | 10.0.0.2:8889 10.0.0.1:8890 10.0.0.1:8891"},
 		{"IPv6", "-a --bind ::1", nil, "[::1]:8888 | [::1]:8889 [::1]:8890 [::1]:8891"},
 		{"all of IPv6", "-a --bind ::", nil, "[::]:8888 | [::]:8889 [::]:8890 [::]:8891"},
-		{"files", "", func(s *saltpeter.Settings) {
+		{"files", "", func(s *model.Settings) {
 			s.APIWS = true
 			s.APIBind = "10.0.0.7"
 			s.APIPort = 1
 			s.WrapperBind = "10.0.0.8"
 			s.WrapperPort = 2
 		}, "127.0.0.1:1 10.0.0.7:1 | 10.0.0.8:2 0.0.0.0:8890 0.0.0.0:8891"},
-		{"flags over files", "-p 3 -w 4 --bind 10.0.0.1", func(s *saltpeter.Settings) {
+		{"flags over files", "-p 3 -w 4 --bind 10.0.0.1", func(s *model.Settings) {
 			s.APIWS = true
 			s.APIBind = "10.0.0.7"
 			s.APIPort = 1
 			s.WrapperBind = "10.0.0.8"
 			s.WrapperPort = 2
 		}, "127.0.0.1:3 10.0.0.1:3 | 10.0.0.1:4 10.0.0.1:8890 10.0.0.1:8891"},
-		{"--api=false over files", "--api=false", func(s *saltpeter.Settings) { s.APIWS = true },
+		{"--api=false over files", "--api=false", func(s *model.Settings) { s.APIWS = true },
 			"127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 	}
 	for _, tt := range tests {
 		n, problems := readNode(t, strings.Fields(tt.args), nil, "")
-		s := saltpeter.DefaultSettings()
+		s := model.DefaultSettings()
 		if tt.set != nil {
 			tt.set(&s)
 		}
@@ -258,8 +258,8 @@ func TestEffectiveCollision(t *testing.T) {
 	} {
 		n, _ := readNode(t, strings.Fields(args), nil, "")
 		for alone, want := range map[bool]bool{true: collides.alone, false: collides.clustered} {
-			err := ListenAddresses(n, saltpeter.DefaultSettings()).Check(alone)
-			if (err != nil) != want || (want && saltpeter.CodeOf(err) != saltpeter.CodeConfig) {
+			err := ListenAddresses(n, model.DefaultSettings()).Check(alone)
+			if (err != nil) != want || (want && model.CodeOf(err) != model.CodeConfig) {
 				t.Errorf("%s, alone %v: Check = %v, want a config error only for a port collision", args, alone, err)
 			}
 		}
@@ -267,7 +267,7 @@ func TestEffectiveCollision(t *testing.T) {
 }
 
 func TestOverride(t *testing.T) {
-	base := saltpeter.DefaultSettings()
+	base := model.DefaultSettings()
 	base.Elasticsearch = "http://files"
 	base.OpensearchIndex = "files"
 	base.LogDir = "/files"

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file decides who is notified about which job. A channel is a named destination, such as an email address or a
@@ -140,7 +140,7 @@ func (r jobReader) readDeadlineAndHeartbeatURL() {
 
 // readChannelNames returns the names of the notification channels listed in f. It reports an error for each name that
 // is not in definedChannels.
-func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Channel) []string {
+func (r *mapReader) readChannelNames(f yamlField, definedChannels []model.Channel) []string {
 	if f.val.isEmptyOrFalse() {
 		return nil
 	}
@@ -183,7 +183,7 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 
 // warnUnusedChannels warns about notification channels that no "notify" or "notify_output" key refers to. Defining a
 // channel is not enough to receive notifications.
-func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpeter.Job) {
+func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*model.Job) {
 	used := sets.Of(s.Notify)
 	for _, job := range jobs {
 		for _, name := range slices.Concat(job.Notify, job.NotifyOutput) {

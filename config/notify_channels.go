@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file reads the saltpeter_notify section. It defines channels, which are the destinations of notifications:
@@ -40,8 +40,8 @@ var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 
 // readChannels returns the channels in the saltpeter_notify sections of all files, sorted by name. Defining a channel
 // twice is an error.
-func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel {
-	var channels []saltpeter.Channel
+func readChannels(rep *problemReport, sections []yamlField) []model.Channel {
+	var channels []model.Channel
 	firstDefinitions := make(map[string]yamlField)
 	for _, section := range sections {
 		for _, f := range section.val.fields {
@@ -73,7 +73,7 @@ func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel 
 		rep.errorf(sections[0].key.pos(), notifyKey, "", "there are %d channels (allowed: up to %d)",
 			len(channels), maxChannels)
 	}
-	slices.SortFunc(channels, func(a, b saltpeter.Channel) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(channels, func(a, b model.Channel) int { return strings.Compare(a.Name, b.Name) })
 	return channels
 }
 
@@ -81,13 +81,13 @@ func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel 
 type channelReader struct{ *mapReader }
 
 // readChannel reads the channel that f defines. The keys decide its kind: email, Alertmanager or, by default, webhook.
-func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
+func (r channelReader) readChannel(f yamlField) model.Channel {
 	r.secret = true // problems must not quote the source line, which may hold a secret
 
 	const tokenKeyPrefix = "token" // the keys are token_file and token_env
-	c := saltpeter.Channel{
+	c := model.Channel{
 		Name:   f.name,
-		Kind:   saltpeter.ChannelWebhook,
+		Kind:   model.ChannelWebhook,
 		Access: r.readCredentials(tokenKeyPrefix, "write the user name for the receiver"),
 	}
 
@@ -97,7 +97,7 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 	case isEmail:
 		r.readEmailChannel(&c)
 	case isAlertmanager:
-		c.Kind = saltpeter.ChannelAlertmanager
+		c.Kind = model.ChannelAlertmanager
 		c.KnownLabel = r.readBool("known_label", false)
 		r.readAlertmanagerURLs(&c)
 	default:
@@ -113,18 +113,18 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 }
 
 // readRemind reads how often the channel gets a list of its open problems.
-func (r channelReader) readRemind(c *saltpeter.Channel) {
+func (r channelReader) readRemind(c *model.Channel) {
 	const never = 0
 	c.Remind = r.readDuration("remind", never, time.Minute, units.MaxDuration)
-	if f, ok := r.lookUpKey("remind"); ok && c.Kind == saltpeter.ChannelAlertmanager {
+	if f, ok := r.lookUpKey("remind"); ok && c.Kind == model.ChannelAlertmanager {
 		r.warnIgnored(f, "set repeat_interval in Alertmanager", "is ignored: Alertmanager repeats its alerts by itself")
 		c.Remind = never
 	}
 }
 
 // readEmailChannel reads the recipients, the sender and the SMTP server of an email channel into c.
-func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
-	c.Kind = saltpeter.ChannelEmail
+func (r channelReader) readEmailChannel(c *model.Channel) {
+	c.Kind = model.ChannelEmail
 	c.To = r.readAddresses("email")
 	c.From = r.readString("from", "")
 	r.checkEmailAddresses("email", c.To...)
@@ -171,7 +171,7 @@ func (r channelReader) checkEmailAddresses(key string, addresses ...string) {
 }
 
 // readAlertmanagerURLs reads the "alertmanager" key into c. The key lists the servers of one Alertmanager cluster.
-func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
+func (r channelReader) readAlertmanagerURLs(c *model.Channel) {
 	c.URLs = r.readAddresses("alertmanager")
 	for _, address := range c.URLs {
 		if err := checkWebhookURL(address); err != nil {
@@ -183,7 +183,7 @@ func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
 
 // readWebhook reads where a webhook's URL comes from: the configuration itself or, if the URL is secret, a file or an
 // environment variable on each node.
-func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
+func (r channelReader) readWebhook(f yamlField, c *model.Channel) {
 	c.URLFile = r.readAbsolutePath("webhook_file")
 	c.URLEnv = r.readOptionalMatchingString("webhook_env", variableNamePattern, variableHint)
 
@@ -226,8 +226,8 @@ func (r channelReader) readWebhookBody() json.RawMessage {
 
 	// Check the template's variables, such as $title. os.Expand serves only to find them.
 	os.Expand(string(body), func(variable string) string {
-		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
-			hint := "known: $" + strings.Join(saltpeter.ChannelWords, ", $") + "; $$ stands for $"
+		if variable != "$" && !slices.Contains(model.ChannelWords, variable) {
+			hint := "known: $" + strings.Join(model.ChannelWords, ", $") + "; $$ stands for $"
 			r.reportError(f, hint, "there is no $%s", variable)
 		}
 		return ""

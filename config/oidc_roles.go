@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // readRoles reads the "roles" key of the single sign-on settings. It returns the Saltpeter role for each group of users
@@ -19,8 +19,8 @@ func (r *mapReader) readRoles() map[string]string {
 
 	roles := make(map[string]string, len(f.val.fields))
 	for _, group := range f.val.fields {
-		text, isScalar := group.val.pythonStr()    // any scalar as text
-		_, _, err := saltpeter.ParseRoleSpec(text) // only to validate it
+		text, isScalar := group.val.pythonStr() // any scalar as text
+		_, _, err := model.ParseRoleSpec(text)  // only to validate it
 		if !isScalar || err != nil {
 			r.errorf(group.pos(), r.keyPath("roles")+"."+group.name, hint, "this is not a role")
 			continue

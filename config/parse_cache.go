@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // parseCache keeps parsed configuration files and their jobs from one load to the next, because most files don't
@@ -22,7 +22,7 @@ type parseCache struct {
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
 // from panics nor enforces a timeout. readProblems are the problems found while reading the files from disk.
 func (c *parseCache) parseAndValidate(
-	files []File, readProblems []saltpeter.Problem, watchdog *configLoadWatchdog,
+	files []File, readProblems []model.Problem, watchdog *configLoadWatchdog,
 ) *Result {
 	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
 	l := &loader{
@@ -88,7 +88,7 @@ func (c *parseCache) reportProgress(done, total, percentAlreadyDone int) {
 type cachedJobEntry struct {
 	yamlField
 	report     problemReport  // the problems found in this job
-	job        *saltpeter.Job // nil until read; must not be used if report has errors
+	job        *model.Job     // nil until read; must not be used if report has errors
 	targetsPos sourcePosition // the position of the job's "targets" value
 }
 

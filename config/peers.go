@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // JoinAddresses returns the --join addresses as host:port, adding the default node port where it is missing.
@@ -58,12 +58,12 @@ func (n *Node) AdvertiseHostPort(lookup func(host string) ([]string, error)) (st
 	hint := "give --advertise ADDRESS, or --bind ADDRESS"
 	addrs, err := lookup(n.Name)
 	if err != nil {
-		return "", saltpeter.Errorf(saltpeter.CodeConfig, "other nodes can't reach this one by its name %s: %w",
+		return "", model.Errorf(model.CodeConfig, "other nodes can't reach this one by its name %s: %w",
 			n.Name, err).WithHint("%s", hint)
 	}
 	for _, addr := range addrs {
 		if isLoopback(addr) {
-			return "", saltpeter.Errorf(saltpeter.CodeConfig,
+			return "", model.Errorf(model.CodeConfig,
 				"other nodes can't reach this one by its name %s, which is %s", n.Name, addr).WithHint("%s", hint)
 		}
 	}

@@ -9,17 +9,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // The names of the process limits, grouped by unit. Most come from /etc/security/limits.conf. Note that "cpu" limits
 // CPU time, while "cpus" limits the number of processors.
 var (
-	sizeLimits  = []string{saltpeter.LimitMemory, "as", "core", "data", "fsize", "memlock", "stack"}
+	sizeLimits  = []string{model.LimitMemory, "as", "core", "data", "fsize", "memlock", "stack"}
 	countLimits = []string{"nofile", "nproc", "sigpending"}
-	allLimits   = slices.Concat([]string{"cpu", saltpeter.LimitCPUs}, sizeLimits, countLimits)
+	allLimits   = slices.Concat([]string{"cpu", model.LimitCPUs}, sizeLimits, countLimits)
 )
 
 // The allowed ranges of the process limits.
@@ -42,7 +42,7 @@ func (r jobReader) readProcessLimits() {
 	}
 
 	sub := newMapReader(r.problemReport, f.val, r.keyPath(f.name))
-	r.job.Limits = make(saltpeter.Limits)
+	r.job.Limits = make(model.Limits)
 	for _, name := range allLimits {
 		limit, ok := sub.lookUpKey(name)
 		if !ok {
@@ -52,8 +52,8 @@ func (r jobReader) readProcessLimits() {
 
 		// A command inherits most limits from the Salt minion, so "unlimited" changes something. It doesn't inherit
 		// memory and cpus, so for those two, "unlimited" is the same as leaving the key out.
-		unlimitedByDefault := name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs
-		if value == saltpeter.Unlimited && unlimitedByDefault {
+		unlimitedByDefault := name == model.LimitMemory || name == model.LimitCPUs
+		if value == model.Unlimited && unlimitedByDefault {
 			continue
 		}
 		r.job.Limits[name] = value
@@ -70,7 +70,7 @@ func (r jobReader) readProcessLimits() {
 func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	switch strings.ToLower(f.val.text) {
 	case "unlimited":
-		return saltpeter.Unlimited
+		return model.Unlimited
 	case "infinity", "-1": // the spellings that systemd and limits.conf use
 		r.reportError(f, "write "+name+": unlimited", "is %s", f.val.describe())
 		return 0
@@ -131,7 +131,7 @@ func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	case f.val.kind == kindInt && size != 0:
 		hint := fmt.Sprintf("write %s: %sKiB for what limits.conf calls %s", name, f.val.text, f.val.text)
 		r.reportError(f, hint, "has no unit")
-	case name == saltpeter.LimitMemory && size < minMemoryLimit:
+	case name == model.LimitMemory && size < minMemoryLimit:
 		r.reportError(f, "write 1MiB or more, or unlimited", "is too little memory for a command")
 	}
 	return size

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestLimitValues(t *testing.T) {
-	for limits, want := range map[string]saltpeter.Limits{
+	for limits, want := range map[string]model.Limits{
 		"{memory: unlimited, cpus: unlimited, core: 0}":         {"core": 0},
 		"{nofile: unlimited, cpu: unlimited, stack: unlimited}": {"nofile": -1, "cpu": -1, "stack": -1},
 		"{cpus: 2 cores}":           {"cpus": 2000},

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // forEachJSONLine decodes each line of a JSON Lines file in testdata and passes it to fn.
@@ -80,7 +80,7 @@ func TestPythonExample(t *testing.T) {
 		t.Errorf("summary %q, want %q", got, want)
 	}
 	job := mustFindJob(t, r, "example")
-	want := saltpeter.Schedule{Sec: "0,15,30,45", Min: "*/2", Hour: "1-23", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
+	want := model.Schedule{Sec: "0,15,30,45", Min: "*/2", Hour: "1-23", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 	if job.Schedule != want || job.Group != "example" || job.User != "root" || job.Cwd != "/" ||
 		job.TargetType != "glob" {
 		t.Errorf("example job = %+v, want its schedule, group example, root, cwd / and glob", job)
@@ -106,7 +106,7 @@ func TestPythonExample(t *testing.T) {
 	}
 }
 
-func mustFindJob(t *testing.T, r *Result, name string) *saltpeter.Job {
+func mustFindJob(t *testing.T, r *Result, name string) *model.Job {
 	t.Helper()
 	for _, j := range r.Jobs {
 		if j.Name == name {

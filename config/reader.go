@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // mapReader reads typed values from the keys of a YAML mapping and reports invalid ones. It records which keys were
@@ -134,12 +134,12 @@ func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 }
 
 // warn adds a warning at the value of f.
-func (r *mapReader) warn(f yamlField, hint, format string, args ...any) saltpeter.Problem {
+func (r *mapReader) warn(f yamlField, hint, format string, args ...any) model.Problem {
 	return r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // warnIgnored adds a warning that the value of f has no effect.
-func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) saltpeter.Problem {
+func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) model.Problem {
 	return r.warnIgnoredf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 

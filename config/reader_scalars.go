@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // The read methods in this file each return the value of one key. If the value is invalid, they report an error. If it

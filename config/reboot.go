@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/saltstate"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 const (
@@ -45,7 +45,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 
 	sub := r.nestedMapReader(f, rebootKeys)
 	j := r.job
-	j.Reboot = &saltpeter.Reboot{
+	j.Reboot = &model.Reboot{
 		If:      sub.readRebootCommand("if", j.Env),
 		Command: sub.readRebootCommand("command", j.Env),
 		Check:   sub.readRebootCommand("check", j.Env),
@@ -54,7 +54,7 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	sub.rejectUnknownKeys("reboot", rebootKeys)
 	sub.checkLostValues()
 	r.rejectOutdentedReboot(f)
-	if j.StopAfter == (saltpeter.MachineLimit{}) {
+	if j.StopAfter == (model.MachineLimit{}) {
 		j.StopAfter.Machines = 1
 	}
 	if success, ok := r.lookUpKey("success"); ok && j.Success != 0 {
@@ -75,10 +75,10 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 		r.reportError(f, "make the dry run a job of its own", "would really reboot the machines after a dry run")
 	case !j.UseWrapper:
 		r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
-	case j.AllowOverlap || j.Overlap != "" || j.Queue == saltpeter.QueueReplace:
+	case j.AllowOverlap || j.Overlap != "" || j.Queue == model.QueueReplace:
 		r.reportError(f, "leave out overlap and allow_overlap, or write overlap: wait",
 			"can't be combined with runs that overlap or replace each other: each would take a batch down")
-	case settings.Launcher == saltpeter.LauncherLocal && rebootPattern.MatchString(j.Reboot.Command):
+	case settings.Launcher == model.LauncherLocal && rebootPattern.MatchString(j.Reboot.Command):
 		r.warn(f, "", "reboots the node's own host, because launcher: local only simulates the machines")
 	}
 }

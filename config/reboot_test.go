@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const batchedReboot = "batch_size: 1\nreboot: {command: c}\n"
@@ -14,7 +14,7 @@ const batchedReboot = "batch_size: 1\nreboot: {command: c}\n"
 func TestRebootDefaults(t *testing.T) {
 	job := mustFindJob(t, loadYAML(jobYAML(batchedReboot)), "j")
 
-	if *job.Reboot != (saltpeter.Reboot{Command: "c", Timeout: 15 * time.Minute}) || job.StopAfter.Machines != 1 {
+	if *job.Reboot != (model.Reboot{Command: "c", Timeout: 15 * time.Minute}) || job.StopAfter.Machines != 1 {
 		t.Errorf("reboot = %+v and stop_after_failures = %s, want 15 minutes and 1", job.Reboot, job.StopAfter)
 	}
 }

@@ -3,8 +3,8 @@ package config
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxProblemsPerKey limits the problems shown for one YAML key, such as a long list with many bad items. Errors,
@@ -28,7 +28,7 @@ type similarProblemCount struct {
 // suppressExcessProblem reports whether the caller should drop the given problem. A report keeps at most
 // maxProblemsPerKey similar problems for each YAML key. This method summarizes the rest in a single "N more problems"
 // entry.
-func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
+func (r *problemReport) suppressExcessProblem(p model.Problem) bool {
 	if p.Path == "" {
 		return false // the problem is not at a YAML key
 	}

@@ -6,12 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// The values of [saltpeter.Problem.Level].
+// The values of [model.Problem.Level].
 const (
 	// LevelError marks a problem that prevents the configuration from being activated.
 	LevelError = "error"
@@ -24,12 +24,12 @@ const (
 // problemReport collects the problems found in configuration files. A problem is reported only once, even if several
 // jobs share its line through a YAML anchor.
 type problemReport struct {
-	problems []saltpeter.Problem
+	problems []model.Problem
 	seen     map[problemDedupKey]bool                  // the problems added so far, for detecting duplicates
 	repeats  map[similarProblemKey]similarProblemCount // the number of problems at each YAML key
 	suspects []suspectedTypo
 	// runnerNotes is for [Result.RunnerNotes].
-	runnerNotes []saltpeter.Problem
+	runnerNotes []model.Problem
 
 	errorCount      int             // includes duplicate and suppressed errors
 	suggestionCount int             // number of "did you mean" searches so far
@@ -48,17 +48,17 @@ type problemDedupKey struct {
 
 // errorf adds an error at pos. path names the YAML key, such as "backup.targets", and hint suggests a fix. Both may be
 // empty.
-func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
+func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
 	return r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
 // warnf adds a warning. Like the other methods that warn, it returns the warning for [mapReader.markMisread].
-func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
+func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
 	return r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
 // warnIgnoredf adds a warning about text that has no effect. A strict check fails on it.
-func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) saltpeter.Problem {
+func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) model.Problem {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 	problem.Ignored = true
 	r.addProblem(problem)
@@ -91,7 +91,7 @@ func (r *problemReport) promoteLegacyNotesToWarnings() {
 // migrate from that program can then tell that the problem is not new.
 func (r *problemReport) warnPreexistingIssuef(
 	pos sourcePosition, path, hint, format string, args ...any,
-) saltpeter.Problem {
+) model.Problem {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 	problem.Always = true // the problem is not new
 	r.addProblem(problem)
@@ -100,14 +100,14 @@ func (r *problemReport) warnPreexistingIssuef(
 
 // addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
 // "backup.targets".
-func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) saltpeter.Problem {
+func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) model.Problem {
 	problem := newProblem(level, pos, path, hint, message)
 	r.addProblem(problem)
 	return problem
 }
 
-func newProblem(level string, pos sourcePosition, path, hint, message string) saltpeter.Problem {
-	problem := saltpeter.Problem{
+func newProblem(level string, pos sourcePosition, path, hint, message string) model.Problem {
+	problem := model.Problem{
 		Line:    pos.line,
 		Col:     pos.col,
 		Len:     pos.length,
@@ -125,7 +125,7 @@ func newProblem(level string, pos sourcePosition, path, hint, message string) sa
 
 // addProblem adds p to the report, unless p is a duplicate or its YAML key already has too many problems. If p is an
 // error, the error count goes up even when p is left out.
-func (r *problemReport) addProblem(p saltpeter.Problem) {
+func (r *problemReport) addProblem(p model.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
 	}
@@ -141,7 +141,7 @@ func (r *problemReport) addProblem(p saltpeter.Problem) {
 }
 
 // appendOnce appends a problem unless the report already has the same message at the same position.
-func (r *problemReport) appendOnce(p saltpeter.Problem) {
+func (r *problemReport) appendOnce(p model.Problem) {
 	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
 	if r.seen[key] || !r.admitProblem(&p) {
 		return
@@ -197,15 +197,15 @@ func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string
 //   - Warnings and notes that differ only in their position become one entry, with a count.
 //   - Problems that only point out a difference from the Python Saltpeter are dropped. A configuration check still
 //     shows them.
-func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
-	condensed := []saltpeter.Problem{}
-	indexByText := map[saltpeter.Problem]int{} // index in condensed, by level, message and hint
-	duplicatesByIndex := map[int]int{}         // number of problems merged into each entry of condensed
+func CondenseProblems(problems []model.Problem) []model.Problem {
+	condensed := []model.Problem{}
+	indexByText := map[model.Problem]int{} // index in condensed, by level, message and hint
+	duplicatesByIndex := map[int]int{}     // number of problems merged into each entry of condensed
 	for _, p := range problems {
 		if p.Python {
 			continue
 		}
-		text := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
+		text := model.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
 		index, isDuplicate := indexByText[text]
 		if isDuplicate && p.Level != LevelError {
 			duplicatesByIndex[index]++
@@ -222,7 +222,7 @@ func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 }
 
 // countProblemsAtLevel returns the number of problems with the given level.
-func countProblemsAtLevel(problems []saltpeter.Problem, level string) int {
+func countProblemsAtLevel(problems []model.Problem, level string) int {
 	n := 0
 	for _, p := range problems {
 		if p.Level == level {
@@ -233,8 +233,8 @@ func countProblemsAtLevel(problems []saltpeter.Problem, level string) int {
 }
 
 // sortProblems sorts problems by file, line and column.
-func sortProblems(problems []saltpeter.Problem) {
-	slices.SortStableFunc(problems, func(a, b saltpeter.Problem) int {
+func sortProblems(problems []model.Problem) {
+	slices.SortStableFunc(problems, func(a, b model.Problem) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Col, b.Col))
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The same mistake or legacy key can appear in thousands of jobs. A running node reports it only once.
@@ -39,7 +39,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	if warnings := countProblemsAtLevel(r.Problems, LevelWarning); warnings != 2000 {
 		t.Errorf("original problems have %d warnings, want 2000", warnings)
 	}
-	if empty := CondenseProblems([]saltpeter.Problem{}); empty == nil || len(empty) > 0 {
+	if empty := CondenseProblems([]model.Problem{}); empty == nil || len(empty) > 0 {
 		t.Errorf("CondenseProblems(empty) = %v, want an empty non-nil slice", empty)
 	}
 }

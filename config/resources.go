@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const resourceHint = "write how many commands may use it at once: 4, or 1 per machine"
@@ -23,10 +23,10 @@ func (r settingsReader) readResources() {
 		return
 	}
 
-	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
+	r.settings.Resources = make(map[string]model.Resource, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		path := r.keyPath("resources." + entry.name)
-		if entry.name != saltpeter.AllJobsResource && !namePattern.MatchString(entry.name) {
+		if entry.name != model.AllJobsResource && !namePattern.MatchString(entry.name) {
 			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs",
 				"%s is not a valid resource name", replaceUnprintable(entry.name))
 			continue
@@ -40,7 +40,7 @@ func (r settingsReader) readResources() {
 			r.errorf(entry.pos(), path, resourceHint, "is %s", entry.val.describe())
 			continue
 		}
-		r.settings.Resources[entry.name] = saltpeter.Resource{Most: slots, Each: perMachine}
+		r.settings.Resources[entry.name] = model.Resource{Most: slots, Each: perMachine}
 	}
 }
 
@@ -49,7 +49,7 @@ func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 	for _, name := range r.readStrings("uses", allowScalar) {
 		_, isDefined := s.Resources[name]
 		// Every job uses AllJobsResource anyway, so it must not be listed.
-		if isDefined && name != saltpeter.AllJobsResource {
+		if isDefined && name != model.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestResourcesAndUses(t *testing.T) {
 	const settings = "saltpeter_config: {resources: {oracle: 4, heavy: 1 per machine, '*': 100}}\n"
 	r := loadYAML(settings + jobYAML("uses: [oracle, heavy]"))
-	if !r.OK() || r.Settings.Resources["heavy"] != (saltpeter.Resource{Most: 1, Each: true}) ||
+	if !r.OK() || r.Settings.Resources["heavy"] != (model.Resource{Most: 1, Each: true}) ||
 		r.Settings.Resources["*"].Most != 100 {
 		t.Errorf("resources = %+v, want heavy at 1 per machine and * at 100: %s", r.Settings.Resources, r)
 	}

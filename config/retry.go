@@ -3,9 +3,9 @@ package config
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // retryKeys lists the valid keys of a job's retry mapping.
@@ -28,14 +28,14 @@ func (r jobReader) readRetry() {
 	if f.val.kind != kindMap {
 		const fallbackTimes = 0
 		if n := r.readInt("retry", fallbackTimes, minTimes, maxRetries); n > 0 {
-			r.job.Retry = saltpeter.Retry{Times: n, Delay: defaultRetryDelay}
+			r.job.Retry = model.Retry{Times: n, Delay: defaultRetryDelay}
 		}
 		return
 	}
 
 	const defaultTimes = 1
 	sub := r.nestedMapReader(f, retryKeys)
-	retry := saltpeter.Retry{
+	retry := model.Retry{
 		Times: sub.readInt("times", defaultTimes, minTimes, maxRetries),
 		Delay: sub.readDuration("delay", defaultRetryDelay, minDelay, maxRetryDelay),
 		Lost:  sub.readBool("lost", false),
@@ -55,14 +55,14 @@ func (r jobReader) readRetry() {
 }
 
 // alwaysRecursWithin reports whether the gaps between a schedule's upcoming times are all at most d.
-func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
+func alwaysRecursWithin(s *model.Schedule, d time.Duration) bool {
 	interval := longestUpcomingInterval(s)
 	return interval > 0 && interval <= d
 }
 
 // longestUpcomingInterval returns the longest gap between two consecutive times of a schedule. It looks at the next 100
 // gaps, and returns 0 if the schedule ends before that.
-func longestUpcomingInterval(s *saltpeter.Schedule) (longest time.Duration) {
+func longestUpcomingInterval(s *model.Schedule) (longest time.Duration) {
 	compiled := cronexpr.CompileCached(s)
 	previous, ok := compiled.NextUnix(time.Now().Unix())
 	if !ok {

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"regexp"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxEndpoints limits the number of salt-api servers, because every node checks the health of each one every few
@@ -55,10 +55,10 @@ func (r settingsReader) readSaltAPI() {
 }
 
 // readSaltAPIEndpoint reads the URL, login and TLS options of one salt-api server.
-func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
+func (r settingsReader) readSaltAPIEndpoint(item yamlField) model.SaltAPI {
 	sub := r.nestedMapReader(item, saltAPIKeys)
 	sub.secret = true // problems must not quote these lines, which may contain a password
-	endpoint := saltpeter.SaltAPI{
+	endpoint := model.SaltAPI{
 		EAuth: sub.readRequiredMatchingString("eauth", variableNamePattern,
 			"write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
 		User:         sub.readRequiredMatchingString("user", userPattern, "write a user of external_auth"),

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSaltAPI(t *testing.T) {
@@ -40,14 +40,14 @@ func TestSaltAPI(t *testing.T) {
 	}
 	r := loadYAML("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, " +
 		"{url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
-	want := []saltpeter.SaltAPI{
+	want := []model.SaltAPI{
 		{URL: "https://salt:8000", EAuth: "pam", User: "sp", PasswordFile: "/a", CAFile: "/b"},
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},
 	}
 	if !r.OK() || len(r.Problems) > 0 || !slices.Equal(r.Settings.SaltAPI, want) {
 		t.Errorf("SaltAPI = %+v, want the configured entries and no problems\n%s", r.Settings.SaltAPI, r)
 	}
-	plain, err := json.Marshal(saltpeter.DefaultSettings())
+	plain, err := json.Marshal(model.DefaultSettings())
 	if err != nil || strings.Contains(string(plain), "salt_api") {
 		t.Error("settings without salt_api do not encode without that key:", err)
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // A job's schedule is written as one cron expression or a list of them, or with a key for each cron field:
@@ -57,7 +57,7 @@ type scheduleReader struct {
 }
 
 // readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
-func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
+func readSchedule(r *mapReader, c *scheduleCompiler) model.Schedule {
 	s := &scheduleReader{mapReader: r, scheduleCompiler: c, keyFields: make(map[string]yamlField)}
 
 	var input scheduleInput
@@ -79,7 +79,7 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 		return s.compileEntries(input, loc)
 	}
 	if hasScheduleKey && input.expr == "" {
-		return saltpeter.Schedule{} // there is no expression to compile
+		return model.Schedule{} // there is no expression to compile
 	}
 	// Compile even if a field was rejected, to find the problems in the other fields.
 	return s.toSchedule(input, c.compile(input, loc))
@@ -263,12 +263,12 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 
 // toSchedule builds the job's schedule from the raw input and its compiled form. It also reports any compile errors and
 // warnings.
-func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileResult) saltpeter.Schedule {
+func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileResult) model.Schedule {
 	if result.err != nil {
 		s.reportScheduleError(result.err) // sets s.failed
 	}
 	if s.failed {
-		return saltpeter.Schedule{}
+		return model.Schedule{}
 	}
 
 	for _, warning := range result.warnings {
@@ -288,7 +288,7 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 	}
 
 	fields := result.fields
-	return saltpeter.Schedule{
+	return model.Schedule{
 		Sec:      fields.Sec,
 		Min:      fields.Min,
 		Hour:     fields.Hour,

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // scheduleCompiler compiles the schedules of jobs. Many jobs share a schedule, so it caches the results until the

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 const maxScheduleEntries = 20
@@ -40,7 +40,7 @@ func hasSplitExpression(items []*yamlValue) bool {
 }
 
 // compileEntries compiles each entry with the other keys in input. A list of one entry equals that entry.
-func (s *scheduleReader) compileEntries(input scheduleInput, loc *time.Location) (schedule saltpeter.Schedule) {
+func (s *scheduleReader) compileEntries(input scheduleInput, loc *time.Location) (schedule model.Schedule) {
 	var more []string
 	for i, f := range s.entries {
 		s.keyFields["schedule"] = f
@@ -63,7 +63,7 @@ func (s *scheduleReader) compileEntries(input scheduleInput, loc *time.Location)
 		}
 	}
 	if s.failed {
-		return saltpeter.Schedule{}
+		return model.Schedule{}
 	}
 
 	schedule.More = strings.Join(more, "\n")

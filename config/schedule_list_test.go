@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 func loadSchedule(value string) *Result {

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // variableNamePattern matches the environment variable names that every shell accepts.
@@ -29,7 +29,7 @@ func (r jobReader) readSecrets() {
 		return
 	}
 
-	r.job.Secrets = make(map[string]saltpeter.Secret, len(f.val.fields))
+	r.job.Secrets = make(map[string]model.Secret, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		r.readSecret(entry)
 	}
@@ -61,10 +61,10 @@ func (r jobReader) readSecret(entry yamlField) {
 
 // readSecretSource parses the setting that tells machines where to find a secret. The source is a dedicated file, a
 // file of environment variables, or Salt's pillar data.
-func (r jobReader) readSecretSource(entry yamlField, path string) saltpeter.Secret {
+func (r jobReader) readSecretSource(entry yamlField, path string) model.Secret {
 	sub := newMapReader(r.problemReport, entry.val, path)
 	sub.secret = true // keeps the values out of error messages
-	secret := saltpeter.Secret{
+	secret := model.Secret{
 		File:    sub.readString("file", ""),
 		EnvFile: sub.readString("env_file", ""),
 		Pillar:  sub.readString("pillar", ""),

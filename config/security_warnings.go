@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"os"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // warnInsecureSettings warns about settings that open the cluster to anyone who can reach its ports.
@@ -24,7 +24,7 @@ func (r settingsReader) warnInsecureSettings() {
 			s.APIPort)
 	}
 
-	if f, ok := r.lookUpKey("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
+	if f, ok := r.lookUpKey("wrapper_identity"); ok && s.WrapperIdentity == model.IdentityToken {
 		r.warn(f, "remove it, so that machines authenticate with their Salt keys",
 			"anyone who can see the Salt job can fetch its machines' commands and forge their results")
 	}
@@ -38,7 +38,7 @@ func (r settingsReader) apiListensBeyondLoopback() bool {
 
 // SecurityWarnings returns warnings if this node opens its API to the network while the cluster settings s allow access
 // without a token.
-func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
+func (n *Node) SecurityWarnings(s model.Settings) []model.Problem {
 	if s.APIWS {
 		// The cluster settings open the API themselves, so loading them has already produced the warnings.
 		return nil
@@ -49,9 +49,9 @@ func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 		return nil
 	}
 
-	var warnings []saltpeter.Problem
+	var warnings []model.Problem
 	warn := func(setting, allowedAction string) {
-		warnings = append(warnings, saltpeter.Problem{
+		warnings = append(warnings, model.Problem{
 			File:    n.SettingSource("api"),
 			Level:   LevelWarning,
 			Hint:    "remove one of the two, and give people tokens",
@@ -68,7 +68,7 @@ func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 }
 
 // warnInsecureEndpoint warns about settings that could leak the password of a salt-api endpoint.
-func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
+func (r *mapReader) warnInsecureEndpoint(endpoint *model.SaltAPI) {
 	u, err := url.Parse(endpoint.URL)
 	if err == nil && u.Scheme == "http" && !isLocalHost(u.Hostname()) {
 		f, _ := r.lookUpKey("url")

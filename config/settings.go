@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Allowed ranges of the cluster settings. Some also apply to the job keys of the same name.
@@ -36,14 +36,14 @@ const shortHistoryAge = 12 * time.Hour
 
 // The default settings for sp_wrapper, the program that runs commands on machines.
 const (
-	defaultWrapperPath = saltpeter.WrapperPath
+	defaultWrapperPath = model.WrapperPath
 	defaultLogLevel    = "normal"
 	defaultLogDir      = "/var/log/sp_wrapper"
 )
 
 // settingsWithJobDefaults holds the cluster settings and the defaults that jobs inherit.
 type settingsWithJobDefaults struct {
-	saltpeter.Settings
+	model.Settings
 
 	wrapperPath     string
 	wrapperLogLevel string
@@ -62,9 +62,9 @@ type settingsReader struct {
 
 // readSettings reads the cluster settings. section holds the saltpeter_config keys of all files, or is nil if there are
 // none.
-func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) *settingsWithJobDefaults {
+func (l *loader) readSettings(section *yamlValue, channels []model.Channel) *settingsWithJobDefaults {
 	s := &settingsWithJobDefaults{
-		Settings:        saltpeter.DefaultSettings(),
+		Settings:        model.DefaultSettings(),
 		wrapperLogLevel: defaultLogLevel,
 		wrapperLogDir:   defaultLogDir,
 	}
@@ -115,27 +115,27 @@ func (r settingsReader) readGeneralSettings() {
 	s := r.settings
 
 	// The launcher starts commands, either through Salt or on simulated machines on this host.
-	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
+	s.Launcher = r.readChoice("launcher", model.LauncherSalt, model.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", requireList)
-	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
+	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != model.LauncherLocal {
 		r.warnIgnored(f, "write launcher: local to simulate these machines on this host",
 			"has no effect with launcher: %s", s.Launcher)
 	}
-	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
-		s.LocalMinions = saltpeter.DefaultLocalMinions()
+	if s.Launcher == model.LauncherLocal && len(s.LocalMinions) == 0 {
+		s.LocalMinions = model.DefaultLocalMinions()
 	}
 
 	s.Auth = r.readChoice("auth", "token", "none")
 	s.APIRead = r.readChoice("api_read", "token", "open")
-	s.WrapperIdentity = r.readChoice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
+	s.WrapperIdentity = r.readChoice("wrapper_identity", model.IdentitySaltKey, model.IdentityToken)
 
 	// Standby wrappers stay connected and wait for the next run. The settings store the opposite flag, NoneWaits.
 	standbyByDefault := !s.NoneWaits
 	useStandbyWrappers := r.readBool("waiting_wrappers", standbyByDefault)
 	s.NoneWaits = !useStandbyWrappers
 
-	s.SaltLaunch = r.readChoice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
-	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
+	s.SaltLaunch = r.readChoice("salt_launch", model.SaltLaunchRunAll, model.SaltLaunchModule)
+	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != model.LauncherSalt {
 		r.warnIgnored(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // Normally a job's command runs under sp_wrapper, a program on each machine that passes it to /bin/sh. A job for
@@ -15,7 +15,7 @@ import (
 // command directly. The key "use_wrapper: false" turns the wrapper off too.
 
 // shells lists the valid values of the key "shell".
-var shells = []string{saltpeter.ShellCmd, saltpeter.ShellPowerShell, saltpeter.ShellPwsh}
+var shells = []string{model.ShellCmd, model.ShellPowerShell, model.ShellPwsh}
 
 // windowsAbsolutePathPattern matches paths such as C:\ops, C:/ops and \\server\share.
 var windowsAbsolutePathPattern = regexp.MustCompile(`^(?:[A-Za-z]:[\\/]|\\\\[^\\])`)
@@ -79,7 +79,7 @@ func (r jobReader) isAbsolutePath(dir string) bool {
 // checkWindowsCommand rejects a multi-line command in a job that sets "shell: cmd". Depending on Salt's version, the
 // lines would be joined into one command, or only the first would run.
 func (r jobReader) checkWindowsCommand(f yamlField) {
-	if r.job.Shell == saltpeter.ShellCmd && strings.Contains(strings.TrimSpace(r.job.Command), "\n") {
+	if r.job.Shell == model.ShellCmd && strings.Contains(strings.TrimSpace(r.job.Command), "\n") {
 		r.reportError(f, "join them with &&, or call a batch file", "has several lines, but cmd accepts only one")
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // maxShownLineLen is the maximum length in bytes of a source line that is shown with a problem.

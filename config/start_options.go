@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file reads and checks the job keys that decide when each machine starts the command:
@@ -63,7 +63,7 @@ func (r jobReader) readSplay() {
 func (r jobReader) warnRiskyOverlapReplace() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")
-	if !ok || j.Queue != saltpeter.QueueReplace {
+	if !ok || j.Queue != model.QueueReplace {
 		return
 	}
 
@@ -76,7 +76,7 @@ func (r jobReader) warnRiskyOverlapReplace() {
 	case j.Splay > 0 && alwaysRecursWithin(&j.Schedule, j.Splay):
 		r.warn(f, "make splay shorter, or write overlap: wait",
 			"never starts on some machines: the next run replaces them during their splay delay")
-	case j.StopAfter != (saltpeter.MachineLimit{}):
+	case j.StopAfter != (model.MachineLimit{}):
 		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
 			"can kill commands without replacing them: stop_after_failures may end the new run early")
 	}

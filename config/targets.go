@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/match"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/match"
 )
 
 // readTargets reads the keys that select the machines a job runs on. "targets" is either a YAML list, or one Salt
@@ -112,13 +112,13 @@ func (r jobReader) checkTargetList(f yamlField) {
 // checkLocalLauncherTargets applies if the cluster simulates its machines on this host ("launcher: local") instead of
 // using Salt. It rejects target expressions that the simulation can't evaluate.
 func (r jobReader) checkLocalLauncherTargets(s *settingsWithJobDefaults) {
-	if s.Launcher != saltpeter.LauncherLocal {
+	if s.Launcher != model.LauncherLocal {
 		return // only Salt knows which expressions it supports
 	}
 
-	// Match against no machines, which only validates the expression. An invalid one yields a *saltpeter.Error.
+	// Match against no machines, which only validates the expression. An invalid one yields a *model.Error.
 	_, err := match.Machines(nil, r.job.TargetType, r.job.Targets)
-	matchErr, ok := errors.AsType[*saltpeter.Error](err)
+	matchErr, ok := errors.AsType[*model.Error](err)
 	if !ok {
 		return
 	}

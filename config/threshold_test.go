@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestJobThresholds(t *testing.T) {
-	for keys, want := range map[string][2]saltpeter.Share{
+	for keys, want := range map[string][2]model.Share{
 		"":                              {0, 0},
 		"unreachable: fail":             {0, 0},
-		"unreachable: Ignore":           {saltpeter.FullShare, 0},
+		"unreachable: Ignore":           {model.FullShare, 0},
 		"unreachable: 2%\nsuccess: 95%": {200, 9500},
 		"unreachable: '0%'":             {0, 0},
 		"success: 99.5%":                {0, 9950},
@@ -22,7 +22,7 @@ func TestJobThresholds(t *testing.T) {
 			t.Errorf("%s: unexpected problems: %s", keys, r)
 			continue
 		}
-		if got := [2]saltpeter.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; got != want {
+		if got := [2]model.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; got != want {
 			t.Errorf("%s: thresholds = %v, want %v", keys, got, want)
 		}
 	}
@@ -42,13 +42,13 @@ func TestJobThresholds(t *testing.T) {
 
 func TestJobThresholdsInheritClusterDefaults(t *testing.T) {
 	config := "saltpeter_config: {unreachable: ignore, success: 90%}\n"
-	for keys, want := range map[string][2]saltpeter.Share{
-		"":                                 {saltpeter.FullShare, 9000},
+	for keys, want := range map[string][2]model.Share{
+		"":                                 {model.FullShare, 9000},
 		"unreachable: fail\nsuccess: 100%": {0, 0},
 		"unreachable: 5%":                  {500, 9000},
 	} {
 		r := loadYAML(config + jobYAML(keys))
-		if got := [2]saltpeter.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; !r.OK() || got != want {
+		if got := [2]model.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; !r.OK() || got != want {
 			t.Errorf("%s: thresholds = %v, want %v; %s", keys, got, want, r)
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Each top-level entry of a YAML file is one of three things:
@@ -179,11 +179,11 @@ func (p *parsedFile) checkJobName(f yamlField) bool {
 	if offset, found := findLookalikeChar(f.name); offset >= 0 {
 		p.warnf(f.key.pos(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.description)
 	}
-	if err := saltpeter.CheckJobName(f.name); err != nil {
+	if err := model.CheckJobName(f.name); err != nil {
 		p.errorf(f.key.pos(), f.name, "", "%v", err)
 		return false
 	}
-	if f.name == saltpeter.ExecJob {
+	if f.name == model.ExecJob {
 		p.warnf(f.key.pos(), f.name, "rename the job",
 			"spctl exec stores its runs under this name, and won't work while a job uses it")
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // Unknown keys and entries are ignored, because existing files have them on purpose. But a misspelled word looks the
@@ -19,24 +19,24 @@ import (
 
 // activeConfig is the configuration that new files would replace.
 type activeConfig struct {
-	*saltpeter.Revision
-	definition func(saltpeter.Digest) (*saltpeter.Job, bool)
+	*model.Revision
+	definition func(model.Digest) (*model.Job, bool)
 	// removedJobs returns the written keys of the first active jobs that the files no longer have.
 	removedJobs func() []map[string]json.RawMessage
 }
 
 // jobDigest returns the digest of the named job's definition, or false if there is no such job.
-func (a *activeConfig) jobDigest(name string) (saltpeter.Digest, bool) {
+func (a *activeConfig) jobDigest(name string) (model.Digest, bool) {
 	i, found := slices.BinarySearchFunc(a.Jobs, name,
-		func(j saltpeter.JobDigest, name string) int { return strings.Compare(j.Name, name) })
+		func(j model.JobDigest, name string) int { return strings.Compare(j.Name, name) })
 	if !found {
-		return saltpeter.Digest{}, false
+		return model.Digest{}, false
 	}
 	return a.Jobs[i].Digest, true
 }
 
 // job returns the definition of an active job.
-func (a *activeConfig) job(name string) (*saltpeter.Job, bool) {
+func (a *activeConfig) job(name string) (*model.Job, bool) {
 	digest, _ := a.jobDigest(name)
 	return a.definition(digest)
 }
@@ -59,7 +59,7 @@ func writtenKeys(written json.RawMessage) (values map[string]json.RawMessage) {
 
 // suspectedTypo is ignored text that may be a mistake.
 type suspectedTypo struct {
-	problem          saltpeter.Problem // the error to report if it is one
+	problem          model.Problem // the error to report if it is one
 	switchesOff      func(active *activeConfig, files *Result) bool
 	hidesMaintenance bool
 }
@@ -71,7 +71,7 @@ const maxSuspectErrors = 1000
 // off a part of the active configuration. definition looks up the active jobs. CheckAgainst returns r itself if there
 // is no such error, and never modifies r.
 func (r *Result) CheckAgainst(
-	revision *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
+	revision *model.Revision, definition func(model.Digest) (*model.Job, bool),
 ) *Result {
 	if r.Digest != "" && r.Digest == revision.FilesDigest {
 		return r
@@ -82,7 +82,7 @@ func (r *Result) CheckAgainst(
 	// An error takes the place of the warnings at its position.
 	checked := *r
 	checked.suspects, checked.Problems = nil, nil
-	placeOf := func(p saltpeter.Problem) problemDedupKey {
+	placeOf := func(p model.Problem) problemDedupKey {
 		return problemDedupKey{file: p.File, line: p.Line, col: p.Col}
 	}
 	reported := make(map[problemDedupKey]bool)
@@ -129,7 +129,7 @@ func (r *Result) findRemovedJobs(active *activeConfig) (removed []map[string]jso
 }
 
 // suspect records a problem that becomes an error if isError returns true.
-func (r *problemReport) suspect(problem saltpeter.Problem, isError func(*activeConfig, *Result) bool) {
+func (r *problemReport) suspect(problem model.Problem, isError func(*activeConfig, *Result) bool) {
 	r.suspects = append(r.suspects, suspectedTypo{problem: problem, switchesOff: isError})
 }
 
@@ -253,7 +253,7 @@ func (r jobReader) suspectIndentedJob(f yamlField) {
 // suspectMisspelledName records that the name in f is no job or group. That is a typo if the name has replaced a
 // similar one in a list. names returns that list for a configuration.
 func (r *mapReader) suspectMisspelledName(
-	f yamlField, name, effect string, names func(*saltpeter.Settings, saltpeter.FileMaintenance) []string,
+	f yamlField, name, effect string, names func(*model.Settings, model.FileMaintenance) []string,
 ) {
 	r.suspectTypo(f.pos(), r.keyPath(f.name), "correct the name, or delete it", effect+": "+name+" is unknown",
 		func(active *activeConfig, files *Result) bool {
@@ -264,11 +264,11 @@ func (r *mapReader) suspectMisspelledName(
 		})
 }
 
-func namesUnderMaintenance(_ *saltpeter.Settings, m saltpeter.FileMaintenance) []string {
+func namesUnderMaintenance(_ *model.Settings, m model.FileMaintenance) []string {
 	return slices.Concat(m.Groups, m.Jobs)
 }
 
-func groupsWithOwnChannels(s *saltpeter.Settings, _ saltpeter.FileMaintenance) []string {
+func groupsWithOwnChannels(s *model.Settings, _ model.FileMaintenance) []string {
 	return slices.Collect(maps.Keys(writtenKeys(writtenKeys(s.Written)["notify"])))
 }
 
@@ -304,7 +304,7 @@ func (r *problemReport) suspectSetting(f yamlField, path, intended string) {
 	if f.hasDisablingPrefix() {
 		return
 	}
-	hasSetting := func(s *saltpeter.Settings) bool {
+	hasSetting := func(s *model.Settings) bool {
 		var written map[string]any
 		return json.Unmarshal(s.Written, &written) == nil && written[intended] != nil
 	}
@@ -323,7 +323,7 @@ func (r *mapReader) suspectMissingChannel(f yamlField, name string) {
 	r.suspectTypo(f.pos(), r.keyPath(f.name), "restore "+notifyKey+"; to notify nobody, delete the name too",
 		"would stop notifications: the active channel "+name+" is no longer in "+notifyKey,
 		func(active *activeConfig, _ *Result) bool {
-			hasName := func(c saltpeter.Channel) bool { return c.Name == name }
+			hasName := func(c model.Channel) bool { return c.Name == name }
 			return slices.ContainsFunc(active.Settings.Channels, hasName)
 		})
 }

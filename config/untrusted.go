@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Anybody with a viewer's token can have files parsed. These limits bound what that adds to the size of the files.
@@ -47,7 +47,7 @@ func ParseUntrusted(ctx context.Context, files []File) *Result {
 		}
 		values += estimateValues(f.Data)
 		if values > maxUntrustedValues {
-			return resultOfFailedLoad(saltpeter.Problem{
+			return resultOfFailedLoad(model.Problem{
 				File: f.Name, Level: LevelError, Hint: "use an admin's token",
 				Message: "the files have too many keys and values for a preview: over 4 million, by a rough count",
 			}, files, nil)
@@ -104,7 +104,7 @@ func firstEntries(data []byte) []byte {
 // untrustedUsage counts toward the limits for untrusted files, in bytes.
 type untrustedUsage struct{ errors, ignored, warnings, notes, expansion int }
 
-func (u *untrustedUsage) counterFor(p *saltpeter.Problem) *int {
+func (u *untrustedUsage) counterFor(p *model.Problem) *int {
 	switch {
 	case p.Level == LevelError:
 		return &u.errors
@@ -117,19 +117,19 @@ func (u *untrustedUsage) counterFor(p *saltpeter.Problem) *int {
 	}
 }
 
-func (r *problemReport) isFullFor(p *saltpeter.Problem) bool {
+func (r *problemReport) isFullFor(p *model.Problem) bool {
 	return r.isUntrusted && *r.usage.counterFor(p) > maxUntrustedMessageBytes
 }
 
 // admitProblem reports whether the report has room for p. It turns the last problem that fits into a notice.
-func (r *problemReport) admitProblem(p *saltpeter.Problem) bool {
+func (r *problemReport) admitProblem(p *model.Problem) bool {
 	if r.isFullFor(p) {
 		return false
 	}
 	used := r.usage.counterFor(p)
 	*used += problemBytes + len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + len(p.Source)
 	if r.isFullFor(p) {
-		*p = saltpeter.Problem{
+		*p = model.Problem{
 			File: p.File, Line: p.Line, Col: p.Col, Level: p.Level, Ignored: p.Ignored, Python: p.Python,
 			Message: "further problems are not shown", Hint: "spctl config check shows them all",
 		}
@@ -137,7 +137,7 @@ func (r *problemReport) admitProblem(p *saltpeter.Problem) bool {
 	return true
 }
 
-func estimateJobBytes(j *saltpeter.Job) int {
+func estimateJobBytes(j *model.Job) int {
 	return jobBytes*(1+strings.Count(j.Schedule.More, "\n")) + 2*len(j.Written) + len(j.Schedule.Except)
 }
 
@@ -145,7 +145,7 @@ func estimateJobBytes(j *saltpeter.Job) int {
 func (r *problemReport) addExpansion(file string, bytes int) {
 	r.usage.expansion += bytes
 	if r.isUntrusted && r.usage.expansion > maxUntrustedExpansion {
-		r.addProblem(saltpeter.Problem{
+		r.addProblem(model.Problem{
 			File: file, Level: LevelError, Hint: "use an admin's token",
 			Message: "the files expand to more than " + units.FormatSize(maxUntrustedExpansion),
 		})

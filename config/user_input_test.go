@@ -9,7 +9,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ambiguousScalars lists strings that YAML may read as another type when they are unquoted. Add new cases as users run
@@ -349,7 +349,7 @@ func TestSecurityWarnings(t *testing.T) {
 		}
 	}
 	n := Node{API: true, sources: map[string]string{"api": "--api"}}
-	s := saltpeter.DefaultSettings()
+	s := model.DefaultSettings()
 	if got := n.SecurityWarnings(s); len(got) != 0 {
 		t.Errorf("with tokens: warnings = %v, want none", got)
 	}

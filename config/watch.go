@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -38,12 +38,12 @@ type Watcher struct {
 	stopped chan struct{}            // closed when Run returns
 
 	// The remaining fields are owned by the goroutine that calls Run.
-	dirAtLastLoad string                     // the directory's fingerprint when it was last loaded
-	dirAtLastPoll string                     // the directory's fingerprint at the last poll
-	quietPolls    int                        // number of consecutive polls without a change
-	lastDelivered string                     // the fingerprint of the last delivered result
-	logged        map[saltpeter.Problem]bool // the problems of the last delivered result, already logged
-	fileCount     int                        // number of files at the last load
+	dirAtLastLoad string                 // the directory's fingerprint when it was last loaded
+	dirAtLastPoll string                 // the directory's fingerprint at the last poll
+	quietPolls    int                    // number of consecutive polls without a change
+	lastDelivered string                 // the fingerprint of the last delivered result
+	logged        map[model.Problem]bool // the problems of the last delivered result, already logged
+	fileCount     int                    // number of files at the last load
 }
 
 // NewWatcher creates a watcher for dir and performs the first load.
@@ -160,11 +160,11 @@ func (w *Watcher) loadAndDeliver(mode deliveryMode) *Result {
 }
 
 // logNewProblems logs the problems that the previous result did not have.
-func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
-	current := make(map[saltpeter.Problem]bool, len(problems))
+func (w *Watcher) logNewProblems(problems []model.Problem) {
+	current := make(map[model.Problem]bool, len(problems))
 	for _, p := range CondenseProblems(problems) {
 		// Ignore the line and column, so that a problem that only moved is not logged again.
-		key := saltpeter.Problem{File: p.File, Path: p.Path, Message: p.Message}
+		key := model.Problem{File: p.File, Path: p.Path, Message: p.Message}
 		current[key] = true
 		if !w.logged[key] {
 			w.log.Warn("configuration", "problem", p.String())

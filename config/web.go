@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // oidcKeys lists the valid keys of the "oidc" setting, which configures single sign-on with OpenID Connect.
@@ -81,7 +81,7 @@ func (r settingsReader) readOIDC() {
 
 	sub := r.nestedMapReader(f, oidcKeys)
 	sub.secret = true // problems must not quote these lines, which may contain a secret
-	oidc := &saltpeter.OIDC{
+	oidc := &model.OIDC{
 		Issuer: sub.readRequiredWebURL("issuer"),
 		URL:    sub.readWebURL("url"),
 		ClientID: sub.readRequiredMatchingString("client_id", clientIDPattern,

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ApplyWrapperDefaults sets a job's wrapper options to the cluster's defaults. The wrapper is the program that runs
 // commands on machines. Use this function for jobs that are not defined in a file, such as one-off commands from "spctl
 // exec".
-func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
+func ApplyWrapperDefaults(s *model.Settings, j *model.Job) error {
 	// Settings has no fields for these defaults, so read them from s.Written, which holds the settings as JSON.
 	var defaults struct {
 		Path     scalarText `json:"default_wrapper_path"`

@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestApplyWrapperDefaultsAcceptsUnquotedValues(t *testing.T) {
@@ -18,7 +18,7 @@ func TestApplyWrapperDefaultsAcceptsUnquotedValues(t *testing.T) {
 		if !r.OK() {
 			t.Fatalf("%s: load failed: %s", setting, r)
 		}
-		var j saltpeter.Job
+		var j model.Job
 		err := ApplyWrapperDefaults(&r.Settings, &j)
 		if got := [2]string{j.WrapperLogLevel, j.ServerHost}; err != nil || got != want {
 			t.Errorf("%s: got %q, %v; want %q", setting, got, err, want)

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 func putToken(h *harness, name string, hash byte) any {
 	return h.apply(&PutToken{
-		Token: saltpeter.Token{Name: name, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{hash}},
+		Token: model.Token{Name: name, Role: model.RoleOperator, Hash: model.Digest{hash}},
 	})
 }
 
@@ -30,14 +30,14 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 		t.Fatalf("repeated PutToken = %+v, want the same token", again)
 	}
 
-	mustReject(t, putToken(h, "ci", 2), saltpeter.CodeConflict)  // the name is already used
-	mustReject(t, putToken(h, "bot", 1), saltpeter.CodeConflict) // the secret belongs to another token
+	mustReject(t, putToken(h, "ci", 2), model.CodeConflict)  // the name is already used
+	mustReject(t, putToken(h, "bot", 1), model.CodeConflict) // the secret belongs to another token
 	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token
 	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.ValidAt(h.now) {
 		t.Fatalf("token = %+v, want it revoked now by tester and invalid", revoked)
 	}
 
-	mustReject(t, putToken(h, "ci", 1), saltpeter.CodeConflict) // a delayed copy of the original command
+	mustReject(t, putToken(h, "ci", 1), model.CodeConflict) // a delayed copy of the original command
 	if got, ok := h.store.View().Token(created.Hash); !ok || !reflect.DeepEqual(got, revoked) {
 		t.Fatalf("stored token = %+v, want the revoked token", got)
 	}
@@ -51,12 +51,12 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 		t.Fatal("a late revocation invalidated the next token with the same name")
 	}
 
-	mustReject(t, h.apply(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
-	types := map[saltpeter.EventType]int{}
+	mustReject(t, h.apply(&RevokeToken{Hash: model.Digest{9}}), model.CodeNotFound)
+	types := map[model.EventType]int{}
 	for _, e := range h.events() {
 		types[e.Type]++
 	}
-	if types[saltpeter.EventTokenCreated] != 2 || types[saltpeter.EventTokenRevoked] != 1 {
+	if types[model.EventTokenCreated] != 2 || types[model.EventTokenRevoked] != 1 {
 		t.Errorf("event counts = %v, want 2 created and 1 revoked", types)
 	}
 
@@ -73,17 +73,17 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 // An event that a user's request caused carries the request's ID. Other events have no request ID.
 func TestEventsCarryRequestID(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	env := h.envelope()
 	env.Request = "r-1"
-	run := h.applyWith(env, &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
+	run := h.applyWith(env, &StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
 	env.Request = "r-2"
 	h.applyWith(env, &Kill{Run: run})
 	env.Request = "r-3"
-	h.applyWith(env, &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.applyWith(env, &SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 	env.Request = "r-4"
-	h.applyWith(env, &LiftWindow{Scope: saltpeter.ScopeAll})
+	h.applyWith(env, &LiftWindow{Scope: model.ScopeAll})
 	var got []string
 	for _, e := range h.events() {
 		got = append(got, e.Type.String()+" "+e.Request)
@@ -99,29 +99,29 @@ func TestEventsCarryRequestID(t *testing.T) {
 
 func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 	h := newHarness(t)
-	good := saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}}
+	good := model.Token{Name: "ci", Role: model.RoleAdmin, Hash: model.Digest{1}}
 
 	tests := []struct {
 		name    string
-		corrupt func(*saltpeter.Token)
+		corrupt func(*model.Token)
 	}{
-		{"no name", func(t *saltpeter.Token) { t.Name = "" }},
-		{"a space", func(t *saltpeter.Token) { t.Name = "c i" }},
-		{"a line end", func(t *saltpeter.Token) { t.Name = "ci\n" }},
-		{"a long name", func(t *saltpeter.Token) { t.Name = string(bytes.Repeat([]byte("x"), 65)) }},
-		{"no role", func(t *saltpeter.Token) { t.Role = 0 }},
-		{"an unknown role", func(t *saltpeter.Token) { t.Role = saltpeter.RoleAdmin + 1 }},
-		{"no hash", func(t *saltpeter.Token) { t.Hash = saltpeter.Digest{} }},
-		{"over already", func(t *saltpeter.Token) { t.ExpiresMillis = h.now }},
-		{"before 1970", func(t *saltpeter.Token) { t.ExpiresMillis = -1 }},
-		{"after 9999", func(t *saltpeter.Token) { t.ExpiresMillis = maxMillis + 1 }},
+		{"no name", func(t *model.Token) { t.Name = "" }},
+		{"a space", func(t *model.Token) { t.Name = "c i" }},
+		{"a line end", func(t *model.Token) { t.Name = "ci\n" }},
+		{"a long name", func(t *model.Token) { t.Name = string(bytes.Repeat([]byte("x"), 65)) }},
+		{"no role", func(t *model.Token) { t.Role = 0 }},
+		{"an unknown role", func(t *model.Token) { t.Role = model.RoleAdmin + 1 }},
+		{"no hash", func(t *model.Token) { t.Hash = model.Digest{} }},
+		{"over already", func(t *model.Token) { t.ExpiresMillis = h.now }},
+		{"before 1970", func(t *model.Token) { t.ExpiresMillis = -1 }},
+		{"after 9999", func(t *model.Token) { t.ExpiresMillis = maxMillis + 1 }},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			bad := good
 			test.corrupt(&bad)
-			if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
+			if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != model.CodeInvalid {
 				t.Errorf("got %+v, want a refusal with CodeInvalid", r)
 			}
 		})
@@ -139,18 +139,18 @@ func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 
 func TestTokenLimits(t *testing.T) {
 	h := newHarness(t)
-	hash := func(i int) saltpeter.Digest { return saltpeter.DigestOf(fmt.Append(nil, i)) }
+	hash := func(i int) model.Digest { return model.DigestOf(fmt.Append(nil, i)) }
 
 	put := func(i int) any {
 		return h.apply(&PutToken{
-			Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)},
+			Token: model.Token{Name: fmt.Sprint("t", i), Role: model.RoleViewer, Hash: hash(i)},
 		})
 	}
 
-	for i := range saltpeter.MaxTokens {
+	for i := range model.MaxTokens {
 		mustAccept(t, put(i))
 	}
-	mustReject(t, put(saltpeter.MaxTokens), saltpeter.CodeTooMany)
+	mustReject(t, put(model.MaxTokens), model.CodeTooMany)
 	for i := range maxRevokedTokens + 20 {
 		h.now++
 		mustAccept(t, h.apply(&RevokeToken{Hash: hash(i)}))
@@ -166,7 +166,7 @@ func TestTokenLimits(t *testing.T) {
 		t.Error("a newer revoked token was deleted before the older ones")
 	}
 
-	mustAccept(t, put(saltpeter.MaxTokens))
+	mustAccept(t, put(model.MaxTokens))
 }
 
 func TestTokensSurviveNewEpoch(t *testing.T) {
@@ -181,15 +181,15 @@ func TestTokensSurviveNewEpoch(t *testing.T) {
 func TestLaunchKeyRotation(t *testing.T) {
 	h := newHarness(t)
 	long, short := testJob("long"), testJob("short")
-	h.configure(saltpeter.DefaultSettings(), long, short)
+	h.configure(model.DefaultSettings(), long, short)
 
-	key := func(launch *saltpeter.Launch) string { return h.store.View().LaunchKey(launch.ID) }
+	key := func(launch *model.Launch) string { return h.store.View().LaunchKey(launch.ID) }
 	_, keylessLaunch := h.launchRun("long", t0+1, "m1")
 	if key(keylessLaunch) != "" || h.store.View().NewestLaunchKey() != "" {
 		t.Fatalf("launch key = %q, want none before SetLaunchKey", key(keylessLaunch))
 	}
 
-	end := func(launch *saltpeter.Launch) {
+	end := func(launch *model.Launch) {
 		h.requestGrant(launch, 0, 1)
 		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	}
@@ -223,10 +223,10 @@ func TestLaunchKeyRotation(t *testing.T) {
 		t.Fatalf("KeysInUse = %v, want only old, used by job long", inUse)
 	}
 
-	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), saltpeter.CodeInvalid)
+	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), model.CodeInvalid)
 	stale := h.envelope()
 	stale.Term = h.term + 1
-	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
+	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), model.CodeNoLeader)
 	store := storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store))
 	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
 		t.Error("the launch keys were not restored from the snapshot")
@@ -241,14 +241,14 @@ func TestLaunchKeyRotation(t *testing.T) {
 func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 	tests := []struct {
 		name      string
-		afterLoss func(h *harness, ref saltpeter.TargetRef)
+		afterLoss func(h *harness, ref model.TargetRef)
 		wantInUse bool
 	}{
-		{"silent", func(*harness, saltpeter.TargetRef) {}, true},
-		{"silent for long", func(h *harness, _ saltpeter.TargetRef) { h.now += lostResultTimeoutMillis + 1 }, false},
-		{"killed", func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
-		{"back", func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
-		{"has told", func(h *harness, ref saltpeter.TargetRef) {
+		{"silent", func(*harness, model.TargetRef) {}, true},
+		{"silent for long", func(h *harness, _ model.TargetRef) { h.now += lostResultTimeoutMillis + 1 }, false},
+		{"killed", func(h *harness, ref model.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
+		{"back", func(h *harness, ref model.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
+		{"has told", func(h *harness, ref model.TargetRef) {
 			h.report(ref, 1, resultUpdate(1, 0))
 		}, false},
 	}
@@ -256,7 +256,7 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
 			_, launch := h.launchRun("j", t0+1, "m1")

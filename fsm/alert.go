@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // An alert notifies channels of a problem of a job (see problems_report.go) or of the cluster (see cluster_alerts.go).
@@ -17,7 +17,7 @@ const minAlertEvents = 100
 
 // windowCoversFailure reports whether the maintenance window had already begun at the time of the failure. It returns
 // false if w is nil.
-func windowCoversFailure(w *saltpeter.Window, failedMillis int64) bool {
+func windowCoversFailure(w *model.Window, failedMillis int64) bool {
 	return w != nil && w.FromMillis <= failedMillis
 }
 
@@ -31,7 +31,7 @@ const maxMissedStartsPerSkip = 1 << 20
 
 // alertOnMissedStart treats a missed start as a failure of j: it extends j's failure streak and raises an alert. It
 // does nothing if the start was skipped on purpose, for example because of maintenance.
-func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
+func (a *applier) alertOnMissedStart(j *job, skip *model.Skip) {
 	if !a.s.rulesActive(raisesAlerts) || !isMissedStart(skip.Reason) {
 		return
 	}
@@ -44,25 +44,25 @@ func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	}
 
 	a.openMissedProblem(j, skip, missed)
-	if skip.Reason == saltpeter.SkipMissed {
+	if skip.Reason == model.SkipMissed {
 		const noFailedRun = ""
 		a.triggerOnFailureJobs(j.Name, noFailedRun)
 	}
 }
 
 // emitAlertEvent appends e to the change feed and to the list of recent alert events.
-func (a *applier) emitAlertEvent(e saltpeter.Event) {
+func (a *applier) emitAlertEvent(e model.Event) {
 	if len(a.s.AlertEvents) >= 2*minAlertEvents {
 		// Drop the oldest events. The rest go into a new list, because views share the current one.
 		newest := a.s.AlertEvents[minAlertEvents:]
-		a.s.AlertEvents = append(make([]saltpeter.Event, 0, 2*minAlertEvents), newest...)
+		a.s.AlertEvents = append(make([]model.Event, 0, 2*minAlertEvents), newest...)
 	}
 	a.s.AlertEvents = append(a.s.AlertEvents, a.emitEvent(e))
 }
 
 // syncChannelReaders updates the list of change feed readers to match the configuration. Each notification channel gets
 // a reader. One more reader sends heartbeats, if any job has a heartbeat_url.
-func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
+func (a *applier) syncChannelReaders(settings *model.Settings) {
 	if !a.s.rulesActive(raisesAlerts) {
 		return
 	}
@@ -70,33 +70,33 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	keep := make(map[string]bool, len(settings.Channels)) // by reader name
 	for i := range settings.Channels {
 		channel := &settings.Channels[i]
-		name := saltpeter.ReaderOfChannel(channel.Name)
+		name := model.ReaderOfChannel(channel.Name)
 		keep[name] = true
 		a.s.addFeedReader(name, a.env.Millis)
 
 		// A channel that delivers job output has a second reader. emitOutputEvent adds it, so only keep it here.
-		keep[saltpeter.OutputReaderOfChannel(channel.Name)] = channel.AcceptsOutput()
+		keep[model.OutputReaderOfChannel(channel.Name)] = channel.AcceptsOutput()
 	}
 
-	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
+	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd model.JobDigest) bool {
 		return a.s.definitionByDigest(jd.Digest).job.HeartbeatURL != ""
 	})
 	if hasHeartbeat {
-		a.s.addFeedReader(saltpeter.ReaderHeartbeat, a.env.Millis)
+		a.s.addFeedReader(model.ReaderHeartbeat, a.env.Millis)
 	} else {
-		a.s.removeFeedReader(saltpeter.ReaderHeartbeat)
+		a.s.removeFeedReader(model.ReaderHeartbeat)
 	}
 
 	// Remove the readers that no channel needs any more.
-	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.FeedReader) bool {
-		return saltpeter.IsChannelReader(r.Name) && !keep[r.Name]
+	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r model.FeedReader) bool {
+		return model.IsChannelReader(r.Name) && !keep[r.Name]
 	})
 }
 
 // Alerts calls yield for each open alert: first the cluster's alerts, then the jobs' alerts in order of job name.
-func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
+func (v *View) Alerts(yield func(model.JobAlert) bool) {
 	for _, alert := range v.s.ClusterAlerts {
-		if !yield(saltpeter.JobAlert{Alert: alert}) {
+		if !yield(model.JobAlert{Alert: alert}) {
 			return
 		}
 	}
@@ -104,10 +104,10 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 		if j.Alert == nil {
 			return true
 		}
-		return yield(saltpeter.JobAlert{Alert: *j.Alert, Job: j.Name, Group: j.Group})
+		return yield(model.JobAlert{Alert: *j.Alert, Job: j.Name, Group: j.Group})
 	})
 }
 
 // Told returns the recent history of notifications, oldest first. Each event records something like the start or end of
 // an alert. The caller must not modify the slice.
-func (v *View) Told() []saltpeter.Event { return v.s.AlertEvents }
+func (v *View) Told() []model.Event { return v.s.AlertEvents }

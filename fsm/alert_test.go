@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // alerts returns one summary line for each event in the change feed that is sent to a notification channel.
@@ -28,7 +28,7 @@ func (h *harness) assertAlerts(want ...string) {
 	}
 }
 
-func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.Job {
+func notifyingJob(name string, notifyAfter int, channels ...string) *model.Job {
 	j := testJob(name)
 	j.Notify, j.NotifyAfter = channels, notifyAfter
 	return j
@@ -38,7 +38,7 @@ func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.J
 // alert events survive a snapshot.
 func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"),
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"),
 		notifyingJob("third", 3, "ops"))
 
 	for _, code := range []int{0, 1, 1, 0, 0} {
@@ -68,14 +68,14 @@ func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 		t.Errorf("alert = %+v, want code 3, 0 of 1 machines ok, and its run and start time", last)
 	}
 
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	// Removing a job ends its alert.
 	h.assertAlerts(append(h.alerts()[:3], "alert-ended failed third ops")...)
 }
 
 func TestFailureIsReportedWhenItsMarkOrMaintenanceEnds(t *testing.T) {
-	group := saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}
-	machine := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "n"}
+	group := model.Window{Scope: model.ScopeGroup, Name: "g"}
+	machine := model.Window{Scope: model.ScopeMachine, Name: "n"}
 	for name, test := range map[string]struct{ hold, release Command }{
 		"a mark":                     {&MarkKnown{Job: "j"}, &MarkKnown{Job: "j", Off: true}},
 		"maintenance of the group":   {&SetWindow{Window: group}, &LiftWindow{Scope: group.Scope, Name: "g"}},
@@ -83,7 +83,7 @@ func TestFailureIsReportedWhenItsMarkOrMaintenanceEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 2, "ops"))
+			h.configure(model.DefaultSettings(), notifyingJob("j", 2, "ops"))
 			h.endTargets(h.launchManually("j", nil, "m", "n"), 0, 1)
 
 			second := h.launchManually("j", nil, "m", "n")
@@ -101,8 +101,8 @@ func TestMaintenanceBeforeRetryDoesNotHideEarlierFailure(t *testing.T) {
 	for _, failsFirst := range []bool{true, false} {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			j := notifyingJob("j", 0, "ops")
-			j.Retry = saltpeter.Retry{Times: 1}
-			h.configure(saltpeter.DefaultSettings(), j)
+			j.Retry = model.Retry{Times: 1}
+			h.configure(model.DefaultSettings(), j)
 
 			launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
 			h.requestGrant(launch, 0, 1)
@@ -136,7 +136,7 @@ func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
 			h.resolveTo(h.startManually("j", nil), "m")
 		}},
 		{"maintenance of the job", func(h *harness, run uint64) {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j"}})
 			h.retryNow(run)
 		}},
 	}
@@ -145,8 +145,8 @@ func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			forOldAndNewRules(t, func(_ *testing.T, h *harness, isRules5 bool) {
 				j := notifyingJob("j", 0, "ops")
-				j.Retry = saltpeter.Retry{Times: 1}
-				h.configure(saltpeter.DefaultSettings(), j)
+				j.Retry = model.Retry{Times: 1}
+				h.configure(model.DefaultSettings(), j)
 
 				launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
 				h.endAll(launch, 1)
@@ -165,7 +165,7 @@ func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
 // A late result can turn a failure into a success, which ends the alert.
 func TestLateResultEndsAlert(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	_, launch := h.launchRun("j", h.now/1000+1, "m")
 	h.endTargets(launch, asLost)
 	h.assertAlerts("alert-raised failed j ops")
@@ -179,21 +179,21 @@ func TestLateResultEndsAlert(t *testing.T) {
 // Missed starts raise one alert, however many follow. A run without targets counts as a failure.
 func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops"))
 
 	status := h.jobStatus("j")
 	h.now += 100_000
 
 	skip := func(from, to int64) {
 		h.applyAsLeader(&ClaimRuns{
-			Claims: []saltpeter.Claim{
+			Claims: []model.Claim{
 				{
 					Job:    "j",
 					Digest: status.Digest,
 					Tick:   from,
 					Last:   to,
 					Count:  uint64(to - from + 1),
-					Skip:   saltpeter.SkipMissed,
+					Skip:   model.SkipMissed,
 				},
 			},
 		})
@@ -207,7 +207,7 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	}
 
 	res := h.claim("j", h.now/1000)
-	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunNoTargets})
+	h.applyAsLeader(&EndRun{Run: res.Run, State: model.RunNoTargets})
 	h.assertAlerts("alert-raised missed j ops", "alert-raised failed j ops")
 
 	h.runToEnd("j", 0)
@@ -218,12 +218,12 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 // undo the alerts that were already sent.
 func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
-	settings.Channels = []saltpeter.Channel{{Name: "chat"}, {Name: "ops"}}
+	settings := model.DefaultSettings()
+	settings.Channels = []model.Channel{{Name: "chat"}, {Name: "ops"}}
 	h.configure(settings, notifyingJob("j", 0, "ops"))
 
 	parts := h.takeBackup(false)
-	firstSeq := h.readerCursor(saltpeter.ReaderOfChannel("ops"))
+	firstSeq := h.readerCursor(model.ReaderOfChannel("ops"))
 	h.runToEnd("j", 1)
 	if e := h.store.View().Told()[0]; firstSeq == 0 || e.Seq < firstSeq {
 		t.Errorf("alert is event %d, reader cursor is %d; want a nonzero cursor not past it", e.Seq, firstSeq)
@@ -231,7 +231,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 
 	h.restore("r", parts)
 	alerts := h.alerts()
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeAll}))
 	h.runToEnd("j", 1)
 	h.assertAlerts(alerts...)
 
@@ -239,8 +239,8 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	h.assertAlerts(append(alerts, "alert-ended failed j ops")...)
 	settings.Channels = settings.Channels[:1]
 	h.configure(settings, testJob("j"))
-	if h.readerCursor(saltpeter.ReaderOfChannel("chat")) != firstSeq ||
-		h.readerCursor(saltpeter.ReaderOfChannel("ops")) != 0 {
+	if h.readerCursor(model.ReaderOfChannel("chat")) != firstSeq ||
+		h.readerCursor(model.ReaderOfChannel("ops")) != 0 {
 		t.Errorf("readers = %+v, want chat unchanged and ops removed", h.store.View().Readers())
 	}
 }
@@ -249,8 +249,8 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Retry = model.Retry{Times: 1, Delay: time.Second}
+	h.configure(model.DefaultSettings(), j)
 
 	first, launch := h.launchRun("j", h.now/1000+1, "m", "n")
 	h.endTargets(launch, 0, 1)

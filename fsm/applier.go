@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // outputAndFeedSink lets commands write to two places outside the replicated state: the output store (outlog.Store) and
@@ -44,7 +44,7 @@ type applier struct {
 	// seqGaps holds the targets for which the current Report command is missing an update. The command ignores their
 	// later numbered updates. Otherwise a repeat of the command could accept an update that was rejected the first
 	// time.
-	seqGaps map[saltpeter.TargetRef]bool
+	seqGaps map[model.TargetRef]bool
 	// jobsWithBacklog holds the jobs for which the current ClaimRuns command has claimed an overdue scheduled time. The
 	// whole job is marked, because the last claims of a backlog may be recent enough to look punctual.
 	jobsWithBacklog map[string]bool
@@ -72,9 +72,9 @@ type Change struct {
 	// than ClaimRuns has moved a job's position in its schedule.
 	Plan bool
 	// Kills lists the targets whose commands may be running and must be killed.
-	Kills []saltpeter.TargetRef
+	Kills []model.TargetRef
 	// Words lists the targets that have new output. It may contain duplicates.
-	Words []saltpeter.TargetRef
+	Words []model.TargetRef
 	// Epoch is true if the cluster was restored or recovered. Subscribers must then forget what they know about
 	// targets.
 	Epoch bool
@@ -98,7 +98,7 @@ func (a *applier) checkLeaderTerm(cmd Command) *Refusal {
 		*LoseSegments, *MaintainFiles, *MarkLate, *MoveReader, *PackOutput, *PullMarks, *ReportProblems,
 		*RetryRuns, *SetAlerts, *SetLaunchKey, *SetTargets, *SetVoters, *StartPlanned:
 		return &Refusal{
-			Code:    saltpeter.CodeNoLeader,
+			Code:    model.CodeNoLeader,
 			Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term),
 		}
 	}
@@ -127,7 +127,7 @@ func sanitizeEventText(s string) string {
 }
 
 // emitEvent appends e to the change feed and returns the event as it was stored.
-func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
+func (a *applier) emitEvent(e model.Event) model.Event {
 	e.Request = a.env.Request
 	for _, text := range []*string{&e.Text, &e.Machine, &e.Actor, &e.Job, &e.Group, &e.Run, &e.Request} {
 		*text = sanitizeEventText(*text)
@@ -144,7 +144,7 @@ func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
 	return e
 }
 
-func (a *applier) emitRunEvent(r *run, e saltpeter.Event) {
+func (a *applier) emitRunEvent(r *run, e model.Event) {
 	e.Job = r.Job
 	e.Group = r.Group
 	e.Run = r.ID
@@ -152,13 +152,13 @@ func (a *applier) emitRunEvent(r *run, e saltpeter.Event) {
 	a.emitEvent(e)
 }
 
-func (a *applier) emitTargetEvent(r *run, i uint32, e saltpeter.Event) {
+func (a *applier) emitTargetEvent(r *run, i uint32, e model.Event) {
 	e.Ref.Target = i
 	e.Machine = r.targetAt(i).machineName()
 	a.emitRunEvent(r, e)
 }
 
-func newRefusal(code saltpeter.ErrorCode, format string, args ...any) *Refusal {
+func newRefusal(code model.ErrorCode, format string, args ...any) *Refusal {
 	return &Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // maxRevokedTokens is how many revoked API tokens the state remembers. Remembering a token keeps a repeated PutToken
 // command from making it valid again. It also lets the API tell a client that its token was revoked.
@@ -11,7 +11,7 @@ func (c *PutToken) apply(a *applier) any {
 	token := c.Token
 	if old, ok := a.s.tokens.Get(string(token.Hash[:])); ok {
 		if old.Name != token.Name || old.RevokedMillis != 0 {
-			return newRefusal(saltpeter.CodeConflict, "this secret was already used for token %q; create a new one",
+			return newRefusal(model.CodeConflict, "this secret was already used for token %q; create a new one",
 				old.Name)
 		}
 		return TokenResult{Token: old} // the command is a repeat
@@ -27,41 +27,41 @@ func (c *PutToken) apply(a *applier) any {
 	token.RevokedBy = ""
 	a.s.tokens.Set(string(token.Hash[:]), token)
 
-	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.RoleSpec() + ")",
+	a.emitEvent(model.Event{
+		Type: model.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.RoleSpec() + ")",
 	})
 	return TokenResult{Token: token}
 }
 
 // validateNewToken returns the reason why token can't be created, or nil if it can.
-func (a *applier) validateNewToken(token *saltpeter.Token) *Refusal {
-	if err := saltpeter.CheckTokenName(token.Name); err != nil {
-		return newRefusal(saltpeter.CodeInvalid, "%v", err)
+func (a *applier) validateNewToken(token *model.Token) *Refusal {
+	if err := model.CheckTokenName(token.Name); err != nil {
+		return newRefusal(model.CodeInvalid, "%v", err)
 	}
 	if !token.Role.Valid() {
-		return newRefusal(saltpeter.CodeInvalid, "unknown role %d", token.Role)
+		return newRefusal(model.CodeInvalid, "unknown role %d", token.Role)
 	}
-	if len(token.Groups) > 0 && token.Role != saltpeter.RoleOperator {
-		return newRefusal(saltpeter.CodeInvalid, "only the operator role can be limited to groups")
+	if len(token.Groups) > 0 && token.Role != model.RoleOperator {
+		return newRefusal(model.CodeInvalid, "only the operator role can be limited to groups")
 	}
-	if err := saltpeter.CheckGroups(token.Groups); err != nil {
-		return newRefusal(saltpeter.CodeInvalid, "%v", err)
+	if err := model.CheckGroups(token.Groups); err != nil {
+		return newRefusal(model.CodeInvalid, "%v", err)
 	}
-	if token.Hash == (saltpeter.Digest{}) {
-		return newRefusal(saltpeter.CodeInvalid, "a token needs a hash")
+	if token.Hash == (model.Digest{}) {
+		return newRefusal(model.CodeInvalid, "a token needs a hash")
 	}
 	alreadyExpired := token.ExpiresMillis != 0 && token.ExpiresMillis <= a.env.Millis
 	if alreadyExpired || token.ExpiresMillis > maxMillis {
-		return newRefusal(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
+		return newRefusal(model.CodeInvalid, "the token would expire before it begins, or after the year 9999")
 	}
 
 	if old, ok := a.s.findTokenByName(token.Name); ok {
-		return newRefusal(saltpeter.CodeConflict, "token %q already exists (%s)", token.Name, old.Role).
+		return newRefusal(model.CodeConflict, "token %q already exists (%s)", token.Name, old.Role).
 			withHint("revoke it first, or use another name")
 	}
 	unrevoked := a.s.tokens.Len() - a.s.countRevokedTokens()
-	if unrevoked >= saltpeter.MaxTokens {
-		return newRefusal(saltpeter.CodeTooMany, "the limit of %d tokens is reached", saltpeter.MaxTokens).
+	if unrevoked >= model.MaxTokens {
+		return newRefusal(model.CodeTooMany, "the limit of %d tokens is reached", model.MaxTokens).
 			withHint("revoke those that are not used: spctl token list")
 	}
 	return nil
@@ -71,7 +71,7 @@ func (a *applier) validateNewToken(token *saltpeter.Token) *Refusal {
 func (c *RevokeToken) apply(a *applier) any {
 	t, ok := a.s.tokens.Get(string(c.Hash[:]))
 	if !ok {
-		return newRefusal(saltpeter.CodeNotFound, "there is no such token")
+		return newRefusal(model.CodeNotFound, "there is no such token")
 	}
 	if t.RevokedMillis != 0 {
 		return TokenResult{Token: t}
@@ -82,8 +82,8 @@ func (c *RevokeToken) apply(a *applier) any {
 	a.s.tokens.Set(string(c.Hash[:]), t)
 	a.s.pruneRevokedTokens(c.Hash)
 
-	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
+	a.emitEvent(model.Event{
+		Type: model.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
 	})
 	if !c.KeepStarts { // planned starts are kept if, for example, the user only signs out
 		a.cancelStartsPlannedByToken(&t)
@@ -93,8 +93,8 @@ func (c *RevokeToken) apply(a *applier) any {
 
 // findTokenByName returns the unrevoked token with the given name. A scan is fast enough, because there are at most a
 // thousand tokens.
-func (s *state) findTokenByName(name string) (found saltpeter.Token, ok bool) {
-	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
+func (s *state) findTokenByName(name string) (found model.Token, ok bool) {
+	s.tokens.Scan(func(_ string, t model.Token) bool {
 		if t.Name == name && t.RevokedMillis == 0 {
 			found, ok = t, true
 		}
@@ -105,7 +105,7 @@ func (s *state) findTokenByName(name string) (found saltpeter.Token, ok bool) {
 
 func (s *state) countRevokedTokens() int {
 	n := 0
-	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
+	s.tokens.Scan(func(_ string, t model.Token) bool {
 		if t.RevokedMillis != 0 {
 			n++
 		}
@@ -117,13 +117,13 @@ func (s *state) countRevokedTokens() int {
 // pruneRevokedTokens keeps the number of revoked tokens within maxRevokedTokens by deleting the one that was revoked
 // first. It never deletes the token with the hash justRevoked, because the command that revoked that token may be
 // repeated.
-func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
+func (s *state) pruneRevokedTokens(justRevoked model.Digest) {
 	if s.countRevokedTokens() <= maxRevokedTokens {
 		return
 	}
 
-	var oldest saltpeter.Token
-	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
+	var oldest model.Token
+	s.tokens.Scan(func(_ string, t model.Token) bool {
 		if t.RevokedMillis == 0 || t.Hash == justRevoked {
 			return true
 		}

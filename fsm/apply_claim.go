@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The leader's scheduler proposes a claim for each tick of a job. A tick is a scheduled time, in Unix seconds. Applying
@@ -21,7 +21,7 @@ func (c *ClaimRuns) apply(a *applier) any {
 	// If a clock was ahead when a window was canceled, the window would go on blocking ticks. Repair that first.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 
-	result := ClaimRunsResult{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
+	result := ClaimRunsResult{Results: make([]model.ClaimResult, len(c.Claims))}
 	a.jobsWithBacklog = make(map[string]bool)
 	for i := range c.Claims {
 		result.Results[i] = a.applyClaim(&c.Claims[i])
@@ -31,11 +31,11 @@ func (c *ClaimRuns) apply(a *applier) any {
 
 // applyClaim handles the scheduler's request to start a job for a scheduled time. It decides whether to run the job or
 // skip it, using only the replicated state.
-func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
+func (a *applier) applyClaim(claim *model.Claim) model.ClaimResult {
 	s := a.s
 	current, ok := s.jobs.Get(claim.Job)
 	if !ok || !current.Active || current.Digest != claim.Digest {
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}
+		return model.ClaimResult{Outcome: model.ClaimStale}
 	}
 
 	if result, decided := s.previousClaimResult(current, claim.Tick); decided {
@@ -48,7 +48,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 
 	lastTick, tickCount := s.ticksCoveredByClaim(claim)
 	if lastTick > a.env.Tick() {
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}
+		return model.ClaimResult{Outcome: model.ClaimEarly}
 	}
 
 	// The claim is accepted. From here on, it ends as either a skip or a run.
@@ -56,7 +56,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	previousTick := j.HighWaterMark
 	j.HighWaterMark = lastTick
 	s.pruneSkips(j, a.env.Tick())
-	if claim.Cause == saltpeter.CauseMisfire {
+	if claim.Cause == model.CauseMisfire {
 		// The tick is overdue. overlapCountsAsMissedStart checks this flag, also for the command's later claims.
 		a.jobsWithBacklog[j.Name] = true
 	}
@@ -67,16 +67,16 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 
 	def := s.definitionByDigest(j.Digest).job
 	if skip := a.checkScheduledRunCanStart(j, def, claim, lastTick); skip.Reason != 0 {
-		if skip.Reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
+		if skip.Reason == model.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
 			detail := fmt.Sprintf(s.wordingForClusterVersion(missedThenOverlapFormat), skip.Detail)
-			skip = saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
+			skip = model.Skip{Reason: model.SkipMissed, Detail: detail}
 		}
 		skip.First = claim.Tick
 		skip.Last = lastTick
 		skip.Count = tickCount
 		a.alertOnMissedStart(j, &skip)
 		a.recordSkip(j, skip)
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}
+		return model.ClaimResult{Outcome: model.ClaimSkipped, Skip: skip.Reason}
 	}
 
 	r := a.newRun(j, def, claim.Tick)
@@ -85,12 +85,12 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	r.Actor = a.env.Actor
 	r.Origin = a.env.Origin
 	a.registerNewRun(j, r)
-	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
+	return model.ClaimResult{Outcome: model.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
 // ticksCoveredByClaim returns the last scheduled time in the given claim, and the number of scheduled times. A claim is
 // a request to run or skip a job. Only a request to skip can cover several scheduled times.
-func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, count uint64) {
+func (s *state) ticksCoveredByClaim(claim *model.Claim) (lastTick int64, count uint64) {
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
 	}
@@ -102,66 +102,66 @@ func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, cou
 
 // previousClaimResult returns what the cluster has already decided for job j at the given scheduled time, such as to
 // run or skip it. decided is false if there is no decision yet.
-func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimResult, decided bool) {
+func (s *state) previousClaimResult(j *job, tick int64) (result model.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
+		return model.ClaimResult{Outcome: model.ClaimDecided}, true
 	}
 	if r := s.runForScheduledTime(j, tick); r != nil {
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}, true
+		return model.ClaimResult{Outcome: model.ClaimRun, Run: r.Num, RunID: r.ID}, true
 	}
 	if tick > j.HighWaterMark {
-		return saltpeter.ClaimResult{}, false
+		return model.ClaimResult{}, false
 	}
 
 	for _, skip := range slices.Backward(j.skipHistory()) {
 		if skip.First <= tick && tick <= skip.Last {
-			return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}, true
+			return model.ClaimResult{Outcome: model.ClaimSkipped, Skip: skip.Reason}, true
 		}
 	}
 	// The tick has passed, but the history doesn't say what became of it.
-	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
+	return model.ClaimResult{Outcome: model.ClaimDecided}, true
 }
 
 // isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. The leader supplies
 // only the reasons that the state machine can't work out itself, such as a missed start.
-func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
-	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(recordsSkipsOfChanges)) ||
-		(reason == saltpeter.SkipOverload && s.recordsBacklog()) ||
-		(reason == saltpeter.SkipRecovered && s.recordsSkipsOfRecovery())
+func (s *state) isLeaderSuppliedSkipReason(reason model.SkipReason) bool {
+	return isMissedStart(reason) || (reason == model.SkipChanged && s.rulesActive(recordsSkipsOfChanges)) ||
+		(reason == model.SkipOverload && s.recordsBacklog()) ||
+		(reason == model.SkipRecovered && s.recordsSkipsOfRecovery())
 }
 
 // isMissedStart reports whether reason means that a job should have started but did not. Skips that users configured,
 // such as maintenance, don't count.
-func isMissedStart(reason saltpeter.SkipReason) bool {
-	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
+func isMissedStart(reason model.SkipReason) bool {
+	return reason == model.SkipMissed || reason == model.SkipNoLauncher
 }
 
 // checkScheduledRunCanStart returns the reason why a scheduled run must be skipped, or the zero Skip if the run can
 // start. The answer applies to every scheduled time from claim.Tick through lastTick.
 func (a *applier) checkScheduledRunCanStart(
-	j *job, def *saltpeter.Job, claim *saltpeter.Claim, lastTick int64,
-) saltpeter.Skip {
+	j *job, def *model.Job, claim *model.Claim, lastTick int64,
+) model.Skip {
 	s := a.s
 	leaderAsksToSkip := s.isLeaderSuppliedSkipReason(claim.Skip)
 
 	// Check for maintenance or a pause first. If it covers all the ticks, it overrides the leader's reason for
 	// skipping, because the job would not have run anyway.
-	blocksClaim := func(w *saltpeter.Window) bool {
+	blocksClaim := func(w *model.Window) bool {
 		if leaderAsksToSkip {
 			return w.ActiveAt(claim.Tick*1000) && w.ActiveAt(lastTick*1000)
 		}
 		return windowBlocksScheduledRun(w, claim.Tick, a.env.Millis)
 	}
-	obstacles := s.findObstacles(j, saltpeter.CauseTick, blocksClaim)
+	obstacles := s.findObstacles(j, model.CauseTick, blocksClaim)
 	if obstacles.window != nil {
 		return newSkipForWindow(obstacles.window)
 	}
 	// Shadow mode overrides the leader's reason too, except for a missed start.
-	if claim.Skip != saltpeter.SkipMissed && obstacles.shadow {
-		return saltpeter.Skip{Reason: saltpeter.SkipShadow}
+	if claim.Skip != model.SkipMissed && obstacles.shadow {
+		return model.Skip{Reason: model.SkipShadow}
 	}
 	if leaderAsksToSkip {
-		return saltpeter.Skip{Reason: claim.Skip}
+		return model.Skip{Reason: claim.Skip}
 	}
 
 	// Skip if an earlier run is still active, and the new run may neither overlap it nor queue behind it.
@@ -175,16 +175,16 @@ func (a *applier) checkScheduledRunCanStart(
 	if j.ActiveRuns > 0 && s.rulesActive(limitsActiveRuns) && j.ActiveRuns >= s.activeRunLimit(j) {
 		return s.newOverlapSkip(overlapBlocker{runID: s.newestActiveRunID(j)})
 	}
-	return saltpeter.Skip{}
+	return model.Skip{}
 }
 
 // newSkipForWindow returns a Skip for a job that was blocked by the given maintenance window or pause. The caller must
 // fill in the scheduled times that were skipped.
-func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
+func newSkipForWindow(w *model.Window) model.Skip {
 	if w.Pause {
-		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
+		return model.Skip{Reason: model.SkipPaused, Detail: describeWindow(w)}
 	}
-	return saltpeter.Skip{Reason: saltpeter.SkipMaintenance, Detail: describeWindow(w)}
+	return model.Skip{Reason: model.SkipMaintenance, Detail: describeWindow(w)}
 }
 
 // isInShadowMode reports whether another scheduler still starts the group's jobs, as during a migration. This cluster
@@ -196,7 +196,7 @@ func (s *state) isInShadowMode(group string) bool {
 // overlapCountsAsMissedStart decides how to record a start that was skipped because an earlier run was still active. It
 // returns true if the overlap is the scheduler's fault, in which case the start is recorded as "missed". A late
 // scheduler causes such overlaps by submitting several overdue starts at once.
-func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, previousTick int64) bool {
+func (a *applier) overlapCountsAsMissedStart(j *job, claim *model.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(blamesOverlapsOnBacklog) || !a.jobsWithBacklog[j.Name] {
 		return false
 	}

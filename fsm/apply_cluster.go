@@ -1,14 +1,14 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // apply sets the cluster's ID, unless the cluster already has a different one.
 func (c *InitCluster) apply(a *applier) any {
 	if c.ClusterID == "" {
-		return newRefusal(saltpeter.CodeInvalid, "a cluster needs an id")
+		return newRefusal(model.CodeInvalid, "a cluster needs an id")
 	}
 	if a.s.ClusterID != "" && a.s.ClusterID != c.ClusterID {
-		return newRefusal(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
+		return newRefusal(model.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
 	}
 	a.s.ClusterID = c.ClusterID
 	a.s.Epoch = max(a.s.Epoch, 1) // epochs are numbered from 1
@@ -25,15 +25,15 @@ func (c *SetNode) apply(a *applier) any {
 	if exists && old == c.Node {
 		return Done{}
 	}
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
+	a.emitEvent(model.Event{Type: model.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
 	return Done{}
 }
 
 // apply deletes the node's record.
 func (c *ForgetNode) apply(a *applier) any {
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
-		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),
+		a.emitEvent(model.Event{
+			Type: model.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),
 		})
 	}
 	return Done{}

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A configuration may be too large for one log entry, so it is uploaded in steps. First, PutDefinitions commands store
@@ -15,16 +15,16 @@ import (
 func (c *PutDefinitions) apply(a *applier) any {
 	added := make([]*jobDefinition, 0, len(c.Encoded))
 	for _, encoded := range c.Encoded {
-		digest := saltpeter.DigestOf(encoded)
+		digest := model.DigestOf(encoded)
 		if a.s.definitionByDigest(digest) != nil {
 			continue
 		}
-		j, err := saltpeter.DecodeJob(encoded)
+		j, err := model.DecodeJob(encoded)
 		if err == nil {
-			err = saltpeter.CheckJobName(j.Name)
+			err = model.CheckJobName(j.Name)
 		}
 		if err != nil {
-			return newRefusal(saltpeter.CodeInvalid, "definition %s: %v", digest, err)
+			return newRefusal(model.CodeInvalid, "definition %s: %v", digest, err)
 		}
 		added = append(added, newJobDefinition(digest, j, encoded))
 	}
@@ -35,12 +35,12 @@ func (c *PutDefinitions) apply(a *applier) any {
 	return Done{}
 }
 
-func newJobDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *jobDefinition {
+func newJobDefinition(digest model.Digest, j *model.Job, encoded []byte) *jobDefinition {
 	def := &jobDefinition{digest: digest, job: j, encoded: encoded}
 
 	// Every job except a one-off command (spctl exec) also uses the resource that all jobs share.
 	if !j.OneOff {
-		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.AllJobsResource)
+		def.usesWithEveryJob = append(slices.Clone(j.Uses), model.AllJobsResource)
 	}
 	return def
 }
@@ -58,7 +58,7 @@ func (c *ApplyConfig) apply(a *applier) any {
 		draft = *s.configDraft
 	}
 	if draft.ID != c.ID || c.Part < 0 || draft.NextPart < c.Part {
-		return newRefusal(saltpeter.CodeConflict, "part %d of configuration %s arrived before the earlier parts",
+		return newRefusal(model.CodeConflict, "part %d of configuration %s arrived before the earlier parts",
 			c.Part, c.ID)
 	}
 	if draft.NextPart == c.Part { // otherwise this part is a repeat
@@ -87,12 +87,12 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	// Validate everything before the first change.
 	hasBaseRevision := c.From != 0 || c.Pushed // a push from revision 0 expects a cluster without a configuration
 	if hasBaseRevision && c.From != s.revision.Number {
-		return newRefusal(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
+		return newRefusal(model.CodeConflict, "revision %d is active, but these files are based on revision %d",
 			s.revision.Number, c.From)
 	}
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	if err := json.Unmarshal(c.Settings, &settings); err != nil {
-		return newRefusal(saltpeter.CodeInvalid, "settings: %v", err)
+		return newRefusal(model.CodeInvalid, "settings: %v", err)
 	}
 	if refusal := s.validateJobList(jobs); refusal != nil {
 		return refusal
@@ -101,7 +101,7 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	old := s.revision // never nil: a new cluster has an empty revision 0
 	s.settingsJSON = c.Settings
 	s.configDraft = nil
-	s.revision = &saltpeter.Revision{
+	s.revision = &model.Revision{
 		Number:      old.Number + 1,
 		Millis:      a.env.Millis,
 		Actor:       a.env.Actor,
@@ -136,8 +136,8 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 	a.applyResourceChange(&old.Settings)
 	s.syncConfigFileWindows(draft.Maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
-	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
+	a.emitEvent(model.Event{
+		Type: model.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
 	})
 	a.syncSearchReaders(&old.Settings, &settings)
 	a.syncChannelReaders(&settings)
@@ -146,18 +146,18 @@ func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) a
 }
 
 // validateJobList rejects a job list that is not sorted by name, or that refers to a missing or mismatched definition.
-func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
+func (s *state) validateJobList(jobs []model.JobDigest) *Refusal {
 	for i, jd := range jobs {
 		def := s.definitionByDigest(jd.Digest)
 		switch {
 		case def == nil:
-			return newRefusal(saltpeter.CodeConflict,
+			return newRefusal(model.CodeConflict,
 				"the definition of job %q (%s) was not stored before its revision", jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
-			return newRefusal(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",
+			return newRefusal(model.CodeInvalid, "the definition %s of job %q belongs to job %q",
 				jd.Digest, jd.Name, def.job.Name)
 		case i > 0 && jobs[i-1].Name >= jd.Name:
-			return newRefusal(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
+			return newRefusal(model.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
 		}
 	}
 	return nil
@@ -165,7 +165,7 @@ func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 
 // recordPastRevision adds the revision that c has just activated to the configuration history. summary holds the
 // numbers of added, changed and removed jobs.
-func (a *applier) recordPastRevision(c *ApplyConfig, summary saltpeter.PastRevision) {
+func (a *applier) recordPastRevision(c *ApplyConfig, summary model.PastRevision) {
 	s := a.s
 	summary.Pushed = c.Pushed
 	summary.By = c.By
@@ -177,12 +177,12 @@ func (a *applier) recordPastRevision(c *ApplyConfig, summary saltpeter.PastRevis
 	summary.Jobs = len(s.revision.Jobs)
 
 	excess := max(0, len(s.PastRevisions)+1-maxPastRevisions)
-	s.PastRevisions = slices.Concat(s.PastRevisions[excess:], []saltpeter.PastRevision{summary})
+	s.PastRevisions = slices.Concat(s.PastRevisions[excess:], []model.PastRevision{summary})
 }
 
 // replaceJobs makes newJobs the active jobs in place of oldJobs. It returns which jobs were added, changed and
 // removed.
-func (a *applier) replaceJobs(c *ApplyConfig, oldJobs, newJobs []saltpeter.JobDigest) (summary saltpeter.PastRevision) {
+func (a *applier) replaceJobs(c *ApplyConfig, oldJobs, newJobs []model.JobDigest) (summary model.PastRevision) {
 	s := a.s
 	now := a.env.Tick()
 
@@ -235,7 +235,7 @@ func (a *applier) replaceJobs(c *ApplyConfig, oldJobs, newJobs []saltpeter.JobDi
 			a.markJobChanged(j, nil)
 		} else {
 			j.FailureStreak = 0
-			a.endAlert(j, saltpeter.Event{Text: jobRemovedText.current})
+			a.endAlert(j, model.Event{Text: jobRemovedText.current})
 		}
 		s.endCatchUpIfDisabled(j)
 		s.markRemovedJobForPruning(j)

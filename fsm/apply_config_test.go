@@ -7,16 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func encodedJob(t testing.TB, j *saltpeter.Job) ([]byte, saltpeter.JobDigest) {
+func encodedJob(t testing.TB, j *model.Job) ([]byte, model.JobDigest) {
 	t.Helper()
 	b, err := j.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return b, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(b)}
+	return b, model.JobDigest{Name: j.Name, Digest: model.DigestOf(b)}
 }
 
 func TestApplyConfigInParts(t *testing.T) {
@@ -25,17 +25,17 @@ func TestApplyConfigInParts(t *testing.T) {
 	b, digestB := encodedJob(t, testJob("b"))
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
 
-	applyPart := func(id string, n int, last bool, jobs ...saltpeter.JobDigest) any {
+	applyPart := func(id string, n int, last bool, jobs ...model.JobDigest) any {
 		return h.applyAsLeader(&ApplyConfig{
 			ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id,
 		})
 	}
 
-	mustReject(t, applyPart("x", 1, true, digestB), saltpeter.CodeConflict)
-	mustReject(t, applyPart("x", -1, true, digestB), saltpeter.CodeConflict)
+	mustReject(t, applyPart("x", 1, true, digestB), model.CodeConflict)
+	mustReject(t, applyPart("x", -1, true, digestB), model.CodeConflict)
 	mustAccept(t, applyPart("x", 0, false, digestA))
-	mustReject(t, applyPart("y", 1, true, digestB), saltpeter.CodeConflict)
-	mustReject(t, applyPart("x", 2, true, digestB), saltpeter.CodeConflict)
+	mustReject(t, applyPart("y", 1, true, digestB), model.CodeConflict)
+	mustReject(t, applyPart("x", 2, true, digestB), model.CodeConflict)
 	mustAccept(t, applyPart("x", 0, false, digestA))
 	if h.store.View().JobCount() != 0 {
 		t.Fatal("the configuration became active before its last part")
@@ -67,18 +67,18 @@ func TestApplyConfigInParts(t *testing.T) {
 // The machines under maintenance can also be split into parts, because the full list may not fit in one log entry.
 func TestApplyConfigMaintenanceInParts(t *testing.T) {
 	h := newHarness(t)
-	applyPart := func(n int, maintenance saltpeter.FileMaintenance) {
+	applyPart := func(n int, maintenance model.FileMaintenance) {
 		mustAccept(t, h.applyAsLeader(&ApplyConfig{
 			ID: "x", Part: n, Last: n == 2, Settings: []byte("{}"), Maintenance: maintenance,
 		}))
 	}
-	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}})
-	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}}) // a repeated part
-	applyPart(1, saltpeter.FileMaintenance{Global: true})
+	applyPart(0, model.FileMaintenance{Machines: []string{"a", "b"}})
+	applyPart(0, model.FileMaintenance{Machines: []string{"a", "b"}}) // a repeated part
+	applyPart(1, model.FileMaintenance{Global: true})
 	if len(h.store.View().Windows()) != 0 {
 		t.Fatal("the maintenance became active before its last part")
 	}
-	applyPart(2, saltpeter.FileMaintenance{Machines: []string{"c"}})
+	applyPart(2, model.FileMaintenance{Machines: []string{"c"}})
 	if maintenance := h.store.View().Revision().Maintenance; !maintenance.Global ||
 		strings.Join(maintenance.Machines, " ") != "a b c" || len(h.store.View().Windows()) != 4 {
 		t.Fatalf("maintenance = %+v, want global and machines a, b, c, as 4 windows", maintenance)
@@ -89,27 +89,27 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 	h := newHarness(t)
 	a, digestA := encodedJob(t, testJob("a"))
 	b, digestB := encodedJob(t, testJob("b"))
-	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), model.CodeInvalid)
 	if h.store.state.definitions.Len() != 0 {
 		t.Fatal("a rejected command stored a definition")
 	}
 
-	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), model.CodeInvalid)
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
 
 	tests := []struct {
 		name     string
-		jobs     []saltpeter.JobDigest
+		jobs     []model.JobDigest
 		settings string
-		want     saltpeter.ErrorCode
+		want     model.ErrorCode
 	}{
-		{"no definition", []saltpeter.JobDigest{{Name: "c"}}, "{}", saltpeter.CodeConflict},
-		{"another's", []saltpeter.JobDigest{{Name: "a", Digest: digestB.Digest}}, "{}", saltpeter.CodeInvalid},
-		{"not in order", []saltpeter.JobDigest{digestB, digestA}, "{}", saltpeter.CodeInvalid},
-		{"twice", []saltpeter.JobDigest{digestA, digestA}, "{}", saltpeter.CodeInvalid},
-		{"no settings", []saltpeter.JobDigest{digestA}, "", saltpeter.CodeInvalid},
-		{"wrong settings", []saltpeter.JobDigest{digestA}, "[]", saltpeter.CodeInvalid},
-		{"settings' numbers", []saltpeter.JobDigest{digestA}, `{"history_runs":"many"}`, saltpeter.CodeInvalid},
+		{"no definition", []model.JobDigest{{Name: "c"}}, "{}", model.CodeConflict},
+		{"another's", []model.JobDigest{{Name: "a", Digest: digestB.Digest}}, "{}", model.CodeInvalid},
+		{"not in order", []model.JobDigest{digestB, digestA}, "{}", model.CodeInvalid},
+		{"twice", []model.JobDigest{digestA, digestA}, "{}", model.CodeInvalid},
+		{"no settings", []model.JobDigest{digestA}, "", model.CodeInvalid},
+		{"wrong settings", []model.JobDigest{digestA}, "[]", model.CodeInvalid},
+		{"settings' numbers", []model.JobDigest{digestA}, `{"history_runs":"many"}`, model.CodeInvalid},
 	}
 
 	for _, test := range tests {
@@ -120,13 +120,13 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 		})
 	}
 	if h.store.View().Revision().Number != 0 ||
-		h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
+		h.store.View().Settings().HistoryRuns != model.DefaultSettings().HistoryRuns {
 		t.Fatal("a rejected configuration changed the revision or the settings")
 	}
 
-	mustReject(t, h.apply(&InitCluster{}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&InitCluster{}), model.CodeInvalid)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "c"}))
-	mustReject(t, h.apply(&InitCluster{ClusterID: "d"}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&InitCluster{ClusterID: "d"}), model.CodeConflict)
 }
 
 // A setting that was explicitly set to its zero value must not revert to its default when a snapshot is loaded.
@@ -148,7 +148,7 @@ func TestSnapshotPreservesCommittedSettings(t *testing.T) {
 // A configuration change never affects a run in progress.
 func TestRunsKeepTheirDefinition(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	old := testJob("j")
 	h.configure(settings, old)
 	r, _ := h.launchRun("j", t0+1, "m")
@@ -180,7 +180,7 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustAccept(t, h.applyAsLeader(&ApplyConfig{
-		ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}},
+		ID: "back", Last: true, Settings: b, Jobs: []model.JobDigest{{Name: "j", Digest: r.Digest}},
 	}))
 	if h.store.state.definitions.Len() != 1 {
 		t.Fatalf("%d definitions, want 1", h.store.state.definitions.Len())
@@ -189,15 +189,15 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 
 func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	h.configure(settings, testJob("a"), testJob("b"))
 	h.now = (t0 + 20) * 1000
 	first := h.claim("a", t0+20)
 	h.configure(settings)
 
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}), model.CodeNotFound)
 	count := 0
-	h.store.View().RunsOfJob("a", 0, func(*saltpeter.Run) bool { count++; return true })
+	h.store.View().RunsOfJob("a", 0, func(*model.Run) bool { count++; return true })
 	if count != 1 {
 		t.Fatal("the history of a removed job was not kept")
 	}
@@ -208,7 +208,7 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 		t.Fatalf("status = %+v, want mark t0+30 and the first run still active", status)
 	}
 
-	if got := h.claim("a", t0+25); got.Outcome != saltpeter.ClaimDecided {
+	if got := h.claim("a", t0+25); got.Outcome != model.ClaimDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", got)
 	}
 
@@ -228,7 +228,7 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 
 func TestRevisionHistory(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	a := testJob("a")
 	h.configure(settings, a, testJob("b"))
 	h.configure(settings, a, testJob("c"))
@@ -298,12 +298,12 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 		})
 	}
 
-	mustReject(t, apply("early", 1, true), saltpeter.CodeConflict)
+	mustReject(t, apply("early", 1, true), model.CodeConflict)
 	mustAccept(t, apply("a", 0, false))
-	mustReject(t, apply("late", 0, true), saltpeter.CodeConflict) // based on no revision, but now there is one
+	mustReject(t, apply("late", 0, true), model.CodeConflict) // based on no revision, but now there is one
 	mustAccept(t, apply("b", 1, true))
 	mustAccept(t, apply("b", 1, true)) // a repeated proposal
-	mustReject(t, apply("c", 1, false), saltpeter.CodeConflict)
+	mustReject(t, apply("c", 1, false), model.CodeConflict)
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
@@ -323,14 +323,14 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
 	for _, rules := range []Command{&Rules5{}, NewestRules()} {
 		h := newHarnessWithRules(t, rules)
-		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }))
-		j := testJob(saltpeter.ExecJob)
+		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 1 }))
+		j := testJob(model.ExecJob)
 		j.OneOff = true
-		request := saltpeter.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
+		request := model.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
 
 		exec := &RunCommand{Definition: must(j.Encode()), Request: request}
 		if rules.Code() >= CodeRules6 {
-			mustReject(t, h.apply(exec), saltpeter.CodeTooMany)
+			mustReject(t, h.apply(exec), model.CodeTooMany)
 		} else {
 			h.applyEntry(h.encodeEntry(exec)) // the invariants don't hold until the upgrade
 			mustAccept(t, h.apply(NewestRules()))
@@ -345,7 +345,7 @@ func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
 
 func TestApplyConfigRecordsFilesAndSettingChanges(t *testing.T) {
 	h := newHarness(t)
-	changes := []saltpeter.SettingChange{{Type: "channel", Name: "ops", Kind: "removed"}}
+	changes := []model.SettingChange{{Type: "channel", Name: "ops", Kind: "removed"}}
 
 	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Files: []string{"a.yaml"}}))
 	mustAccept(t, h.applyAsLeader(&ApplyConfig{

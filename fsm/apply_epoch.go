@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // After a restore from a backup, or a recovery from a lost majority, the state may be out of date. Jobs may have run
@@ -77,15 +77,15 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 
 	// Start nothing for past scheduled times, and nothing new until the maintenance is lifted.
 	a.advanceSchedulesToNow()
-	stop := saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason}
+	stop := model.Window{Scope: model.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason}
 	if s.windowsHaveOwners() {
-		stop.Owner = saltpeter.ClusterOwner
+		stop.Owner = model.ClusterOwner
 	}
 	s.setWindow(stop)
 
 	a.changed.Plan = true
 	a.changed.Epoch = true
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventEpochBegun, Actor: a.env.Actor, Text: reason})
+	a.emitEvent(model.Event{Type: model.EventEpochBegun, Actor: a.env.Actor, Text: reason})
 	return ended
 }
 
@@ -95,16 +95,16 @@ func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 	for i := range r.numTargets() {
 		if !r.targetAt(i).State.Final() {
 			a.endTarget(r, i, targetResult{
-				state: saltpeter.Lost, reason: saltpeter.ReasonRestored, text: restoredText, assumed: true,
+				state: model.Lost, reason: model.ReasonRestored, text: restoredText, assumed: true,
 			})
 			ended++
 		}
 	}
 
 	// A run in state RunClaimed has no targets yet, so it fails as a whole.
-	if r.State == saltpeter.RunClaimed {
-		a.s.setRunEndReason(r, saltpeter.ReasonRestored, restoredText)
-		a.finishRun(r, saltpeter.RunLaunchFailed)
+	if r.State == model.RunClaimed {
+		a.s.setRunEndReason(r, model.ReasonRestored, restoredText)
+		a.finishRun(r, model.RunLaunchFailed)
 	}
 	a.finishRunIfDone(r)
 	return ended

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The change feed is the cluster's numbered list of events. A reader delivers those events to one destination, such as
@@ -21,7 +21,7 @@ const (
 // MoveReader is the command that records how far a reader has read the change feed. The position never moves backward,
 // so the command is safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
-	Reader saltpeter.FeedReader `cbor:"1,keyasint"`
+	Reader model.FeedReader `cbor:"1,keyasint"`
 }
 
 // Code implements [Command].
@@ -30,7 +30,7 @@ func (*MoveReader) Code() Code { return CodeMoveReader }
 func (c *MoveReader) apply(a *applier) any {
 	reader := c.Reader
 	if reader.Name == "" || len(reader.Name) > maxReaderNameBytes {
-		return newRefusal(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
+		return newRefusal(model.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
 	}
 	// Truncate the reader's error messages.
 	for _, text := range []*string{&reader.Problem, &reader.Refusal} {
@@ -44,7 +44,7 @@ func (c *MoveReader) apply(a *applier) any {
 	case reader.Next == 0:
 		a.s.removeFeedReader(reader.Name)
 	case !exists && len(a.s.Readers) >= maxFeedReaders:
-		return newRefusal(saltpeter.CodeConflict, "the limit of %d event readers is reached", maxFeedReaders)
+		return newRefusal(model.CodeConflict, "the limit of %d event readers is reached", maxFeedReaders)
 	case !exists:
 		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, reader)
 	case a.s.Readers[i].Next <= reader.Next: // never move backward
@@ -57,7 +57,7 @@ func (c *MoveReader) apply(a *applier) any {
 // findFeedReader returns the index of the named reader in the sorted list s.Readers. If there is no such reader, it
 // returns the index at which to insert it.
 func (s *state) findFeedReader(name string) (index int, exists bool) {
-	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.FeedReader, name string) int {
+	return slices.BinarySearchFunc(s.Readers, name, func(r model.FeedReader, name string) int {
 		return strings.Compare(r.Name, name)
 	})
 }
@@ -70,15 +70,15 @@ func (s *state) removeFeedReader(name string) {
 
 // syncSearchReaders adds and removes change feed readers after the settings have changed. Each configured search server
 // (Elasticsearch or OpenSearch) has one reader.
-func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
+func (a *applier) syncSearchReaders(old, current *model.Settings) {
 	// Clusters that haven't activated Rules1 leave the readers as they are.
 	if !a.s.rulesActive(tracksSearchReaders) {
 		return
 	}
 
 	servers := [...]struct{ readerName, oldURL, currentURL string }{
-		{saltpeter.ReaderElasticsearch, old.Elasticsearch, current.Elasticsearch},
-		{saltpeter.ReaderOpensearch, old.Opensearch, current.Opensearch},
+		{model.ReaderElasticsearch, old.Elasticsearch, current.Elasticsearch},
+		{model.ReaderOpensearch, old.Opensearch, current.Opensearch},
 	}
 	for _, server := range servers {
 		switch {
@@ -94,10 +94,10 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 // addFeedReader adds a change feed reader that starts at the next event, unless the reader already exists.
 func (s *state) addFeedReader(name string, millis int64) {
 	if i, exists := s.findFeedReader(name); !exists {
-		reader := saltpeter.FeedReader{Name: name, Next: s.FeedNext, Millis: millis}
+		reader := model.FeedReader{Name: name, Next: s.FeedNext, Millis: millis}
 		s.Readers = slices.Insert(slices.Clone(s.Readers), i, reader)
 	}
 }
 
 // Readers returns the change feed readers with their positions, sorted by name. The caller must not modify the slice.
-func (v *View) Readers() []saltpeter.FeedReader { return v.s.Readers }
+func (v *View) Readers() []model.FeedReader { return v.s.Readers }

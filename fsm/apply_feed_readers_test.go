@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (h *harness) readerCursor(name string) uint64 {
@@ -18,7 +18,7 @@ func (h *harness) readerCursor(name string) uint64 {
 func TestMoveReaderNeverMovesBackward(t *testing.T) {
 	h := newHarness(t)
 	move := func(name string, next uint64) any {
-		return h.applyAsLeader(&MoveReader{Reader: saltpeter.FeedReader{Name: name, Next: next}})
+		return h.applyAsLeader(&MoveReader{Reader: model.FeedReader{Name: name, Next: next}})
 	}
 	mustAccept(t, move("b", 5))
 	mustAccept(t, move("a", 7))
@@ -31,7 +31,7 @@ func TestMoveReaderNeverMovesBackward(t *testing.T) {
 	if len(h.store.View().Readers()) != 1 {
 		t.Errorf("readers = %v, want the ended reader removed", h.store.View().Readers())
 	}
-	mustReject(t, move("", 1), saltpeter.CodeInvalid)
+	mustReject(t, move("", 1), model.CodeInvalid)
 }
 
 // A search server's reader starts at the first event after the server was configured. Restoring a backup does not move
@@ -49,25 +49,25 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	mustAccept(t, h.apply(NewestRules()))
 	applySettings("none", `{}`)
 	applySettings("one", `{"elasticsearch":"http://a"}`)
-	firstSeq := h.readerCursor(saltpeter.ReaderElasticsearch)
+	firstSeq := h.readerCursor(model.ReaderElasticsearch)
 	if firstSeq != h.store.View().NextEventSeq() {
 		t.Errorf("reader starts at event %d, want %d", firstSeq, h.store.View().NextEventSeq())
 	}
 
 	parts := h.takeBackup(false)
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
-	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq ||
-		h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
+	if h.readerCursor(model.ReaderElasticsearch) != firstSeq ||
+		h.readerCursor(model.ReaderOpensearch) <= firstSeq {
 		t.Errorf("readers = %v, want Elasticsearch unchanged and OpenSearch at a later event", h.store.View().Readers())
 	}
 
 	mustAccept(t,
 		h.applyAsLeader(&MoveReader{
-			Reader: saltpeter.FeedReader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1},
+			Reader: model.FeedReader{Name: model.ReaderElasticsearch, Next: firstSeq + 1},
 		}))
 	h.restore("r", parts)
-	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
-		t.Errorf("after a restore: cursor = %d, want %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)
+	if h.readerCursor(model.ReaderElasticsearch) != firstSeq+1 {
+		t.Errorf("after a restore: cursor = %d, want %d", h.readerCursor(model.ReaderElasticsearch), firstSeq+1)
 	}
 
 	applySettings("off", `{}`)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // apply kills the run, or only the listed machines.
@@ -34,14 +34,14 @@ func (c *Kill) apply(a *applier) any {
 		isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
 		canKill := cancelsRetry || endsCatchUp || a.canKillFinishedRun(r, indexes) || isRepeat
 		if !canKill {
-			return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
+			return newRefusal(model.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 		}
 	}
 
 	if killsWholeRun && r.KilledBy == "" {
 		r.KilledBy = actor
 		r.KilledMillis = a.env.Millis
-		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
+		a.emitRunEvent(r, model.Event{Type: model.EventRunKilled, Actor: actor})
 	}
 	if endsCatchUp {
 		a.s.endCatchUp(a.s.mutableJob(r.Job), r.describeKill())
@@ -56,13 +56,13 @@ func (c *Kill) apply(a *applier) any {
 	a.markRunChanged(r.Num)
 
 	// A run in state RunClaimed has no targets yet, so it ends at once.
-	if r.State == saltpeter.RunClaimed {
-		a.finishRun(r, saltpeter.RunKilled)
+	if r.State == model.RunClaimed {
+		a.finishRun(r, model.RunKilled)
 	}
 	a.finishRunIfDone(r)
 
 	// If the run had already finished, update its outcome as if the kill had come in time.
-	if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
+	if r.State.Final() && r.State != model.RunLaunchFailed {
 		a.recomputeOutcome(r)
 	}
 	return result
@@ -83,7 +83,7 @@ func (a *applier) recordKillOfMachines(r *run, indexes []uint32, actor string) {
 	}
 	if len(names) > 0 {
 		text := strings.Join(names[:min(len(names), maxListedMachines)], ", ")
-		event := saltpeter.Event{Type: saltpeter.EventMachineKilled, Actor: actor, Text: text, Counted: len(names)}
+		event := model.Event{Type: model.EventMachineKilled, Actor: actor, Text: text, Counted: len(names)}
 		a.emitRunEvent(r, event)
 	}
 }
@@ -95,7 +95,7 @@ func (r *run) creditKill(i uint32, result *targetResult) {
 	switch {
 	// Released rules and records mark a kill that names its user only by this text.
 	case !t.hasFlag(flagKilling) || !strings.HasPrefix(t.Text, killedByPrefix):
-	case result.state != saltpeter.Killed:
+	case result.state != model.Killed:
 		r.mutableTarget(i).Text = ""
 	case result.text != "":
 		result.text = t.Text + "; " + result.text
@@ -116,7 +116,7 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 	for _, machine := range machines {
 		i, ok := r.findMachine(machine)
 		if !ok {
-			return nil, newRefusal(saltpeter.CodeNotFound, "machine %q is not a target of %s", machine, r.ID)
+			return nil, newRefusal(model.CodeNotFound, "machine %q is not a target of %s", machine, r.ID)
 		}
 		indexes = append(indexes, i)
 	}
@@ -142,8 +142,8 @@ func (t *target) commandMayBeRunning() bool { return t.nonce != nil }
 // wasKilledByThisKillCommand reports whether the current Kill command has ended t, without asking its wrapper.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	// Commands are compared by timestamp, so a retried Kill counts as the same command.
-	endsAtOnce := t.GrantedMillis == 0 || t.endReason() == saltpeter.ReasonRebootFailed
-	return t.State == saltpeter.Killed && endsAtOnce && t.EndedMillis == a.env.Millis
+	endsAtOnce := t.GrantedMillis == 0 || t.endReason() == model.ReasonRebootFailed
+	return t.State == model.Killed && endsAtOnce && t.EndedMillis == a.env.Millis
 }
 
 // killTargets kills the given targets of r. A target that has no permission to start yet ends immediately. If a
@@ -152,18 +152,18 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 	var result KillResult
 	for _, i := range indexes {
 		state := r.targetAt(i).State
-		if state == saltpeter.Waiting || state == saltpeter.Launched {
-			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
+		if state == model.Waiting || state == model.Launched {
+			a.endTarget(r, i, targetResult{state: model.Killed, text: "killed before it was started, by " + actor})
 		}
 		if p := r.rebootOf(i); p != nil {
 			text := killedByPrefix + actor + " after its command, before it had passed its check"
 			switch {
-			case p.Step < saltpeter.StepBoot:
+			case p.Step < model.StepBoot:
 				text = killedByPrefix + actor + " after its command; it was not rebooted"
-			case p.Step == saltpeter.StepBoot:
+			case p.Step == model.StepBoot:
 				text = killedByPrefix + actor + " during its reboot; check that it has come back"
 			}
-			a.abandonReboot(r, p, saltpeter.Killed, text)
+			a.abandonReboot(r, p, model.Killed, text)
 		}
 
 		t := r.targetAt(i)

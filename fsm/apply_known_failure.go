@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // MarkKnown is the command that marks a job's open problems as known. They are not reported while the mark lasts.
@@ -20,7 +20,7 @@ type MarkKnown struct {
 func (c *MarkKnown) apply(a *applier) any {
 	j := a.s.mutableJob(c.Job)
 	if j == nil || !j.Active {
-		return newRefusal(saltpeter.CodeNotFound, "job %q not found", c.Job)
+		return newRefusal(model.CodeNotFound, "job %q not found", c.Job)
 	}
 	if refusal := a.checkGroupAccess("job "+j.Name, j.Group); refusal != nil {
 		return refusal
@@ -34,7 +34,7 @@ func (c *MarkKnown) apply(a *applier) any {
 		return refusal
 	}
 
-	mark := saltpeter.KnownFailure{
+	mark := model.KnownFailure{
 		Remark: sanitizeEventText(c.Remark), Actor: sanitizeEventText(a.env.Actor), Millis: a.env.Millis,
 	}
 	if c.ForMillis > 0 && a.s.usesStarts() {
@@ -58,8 +58,8 @@ func (c *MarkKnown) apply(a *applier) any {
 	if a.s.usesStarts() {
 		a.markJobChanged(j, nil)
 	}
-	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventKnownFailureSet, Job: j.Name, Group: j.Group, Actor: mark.Actor, Text: mark.Remark,
+	a.emitEvent(model.Event{
+		Type: model.EventKnownFailureSet, Job: j.Name, Group: j.Group, Actor: mark.Actor, Text: mark.Remark,
 	})
 	return Done{}
 }
@@ -68,12 +68,12 @@ func (c *MarkKnown) apply(a *applier) any {
 func (s *state) checkJobCanBeMarked(j *job) *Refusal {
 	if s.usesStarts() {
 		if !j.hasOpenProblem(anyProblem) {
-			return newRefusal(saltpeter.CodeConflict, "job %q has no problem to mark as known", j.Name)
+			return newRefusal(model.CodeConflict, "job %q has no problem to mark as known", j.Name)
 		}
 		return nil
 	}
-	if statusRun, ok := s.runs.Get(j.StatusRun); !ok || statusRun.State == saltpeter.RunOK {
-		return newRefusal(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", j.Name)
+	if statusRun, ok := s.runs.Get(j.StatusRun); !ok || statusRun.State == model.RunOK {
+		return newRefusal(model.CodeConflict, "job %q does not fail: its last run was ok, or it has none", j.Name)
 	}
 	return nil
 }
@@ -93,8 +93,8 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 	if j.KnownFailure == nil {
 		return
 	}
-	a.emitEvent(saltpeter.Event{
-		Type:  saltpeter.EventKnownFailureCleared,
+	a.emitEvent(model.Event{
+		Type:  model.EventKnownFailureCleared,
 		Job:   j.Name,
 		Group: j.Group,
 		Actor: actor,

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // A run starts on its machines (targets) in batches. Applying a launch picks the next batch from the waiting targets,
 // records it under a new launch ID, and returns the request that the leader then sends through Salt. Normally that
@@ -35,10 +35,10 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	case batch >= 0 && batch < len(r.Batches): // a repeated command
 		r.decodeTargetsInPlace() // a run that finished long ago may be packed, and its batches then list no targets
 		return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
-	case r.State != saltpeter.RunRunning:
+	case r.State != model.RunRunning:
 		return BatchLaunched{}
 	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
-		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
+		return newRefusal(model.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
 
 	// Find the targets that may start now. A job's splay setting delays the start on each machine.
@@ -51,7 +51,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 		a.stopRunOfAbsentJob(r)
 	}
 	awaitsResources := isFirstBatch && len(s.resourcesOf(r)) > 0 // maintenance drops such a run without a failure
-	if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil && r.Counts[saltpeter.Waiting] > 0 && !awaitsResources {
+	if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil && r.Counts[model.Waiting] > 0 && !awaitsResources {
 		a.stopRollout(r, w)
 	}
 	picked := a.pickNextBatchTargets(r)
@@ -66,18 +66,18 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	}
 
 	// A launch ID is the current time in microseconds, raised if necessary to keep the IDs increasing.
-	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
+	s.LastLaunch = max(s.LastLaunch+1, model.LaunchID(a.env.Millis*1000))
 	s.runs.byLaunch.Set(int64(s.LastLaunch), r.Num)
 	// Read-only views of the state share this slice. Appending is safe, because the new element is beyond their length.
-	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
+	r.Batches = append(r.Batches, model.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
 
 	for _, i := range picked {
-		t := a.setTargetState(r, i, saltpeter.Launched)
+		t := a.setTargetState(r, i, model.Launched)
 		t.Batch = int32(batch)
 		if method == launchWithoutWrapper {
 			a.grantWithoutWrapper(r, i)
 		}
-		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
+		a.emitTargetEvent(r, i, model.Event{Type: model.EventMachineStarted})
 	}
 	if r.StartedMillis == 0 {
 		r.StartedMillis = a.env.Millis
@@ -88,8 +88,8 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 // grantWithoutWrapper gives target i permission to start its command right away. Normally the wrapper on the machine
 // asks for this permission, but some jobs run without a wrapper.
 func (a *applier) grantWithoutWrapper(r *run, i uint32) {
-	t := a.setTargetState(r, i, saltpeter.Granted)
-	nonce := saltpeter.WrapperlessNonce(r.Batches[t.Batch].Launch)
+	t := a.setTargetState(r, i, model.Granted)
+	nonce := model.WrapperlessNonce(r.Batches[t.Batch].Launch)
 	t.nonce = &nonce
 	t.GrantedMillis = a.env.Millis
 }
@@ -111,7 +111,7 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 
 	anyStillWaiting := false
 	for i := r.launchCursor; i < end && len(picked) < r.BatchSize; i++ {
-		if t := r.targetAt(i); t.State == saltpeter.Waiting {
+		if t := r.targetAt(i); t.State == model.Waiting {
 			skipReason := a.targetSkipReason(t, cancelReason)
 			switch {
 			case skipReason != "":
@@ -164,7 +164,7 @@ func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	isInMaintenance := obstacles.window != nil && !obstacles.removed // or paused
 	if reason != "" && !isInMaintenance && a.s.cancelsWaitingRunsAsWhole() {
 		if r.retryNumber() == 0 { // a retry that doesn't run leaves its start failed
-			r.EndReason = saltpeter.ReasonCanceled
+			r.EndReason = model.ReasonCanceled
 		}
 		a.cancelTargetsNotLaunched(r, reason)
 	}
@@ -174,7 +174,7 @@ func (a *applier) recordCancelReasonAfterWait(r *run) string {
 // wasCanceledWhileWaiting reports whether r had machines, but was canceled before its first launch. Such a run counts
 // as skipped, and says nothing about its machines.
 func (r *run) wasCanceledWhileWaiting() bool {
-	return r.EndReason == saltpeter.ReasonCanceled && r.Counts[saltpeter.NotStarted] > 0
+	return r.EndReason == model.ReasonCanceled && r.Counts[model.NotStarted] > 0
 }
 
 // targetSkipReason returns the reason to skip a machine that is waiting to start, or "" if it may start. A machine is
@@ -195,16 +195,16 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 // NotStarted instead, so that the machine still counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false // the run no longer covers every machine that the job matches
-	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machineName(), saltpeter.InMaintenance)
+	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machineName(), model.InMaintenance)
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
 // launchRequestForBatch returns the request that starts the given batch of r on its machines.
-func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
+func launchRequestForBatch(r *run, batch int) *model.Launch {
 	b := r.Batches[batch]
 	runHasAllMatched := r.AllSelected && len(r.Machines) == 0 // r.Machines, if set, limits the run to those machines
 	batchIsWholeRun := len(b.Targets) == int(r.numTargets())
-	launch := &saltpeter.Launch{
+	launch := &model.Launch{
 		ID:         b.Launch,
 		Run:        r.Num,
 		RunID:      r.ID,

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A launch starts wrappers, which run a job's command on the machines. The wrappers authenticate with credentials that
@@ -27,7 +27,7 @@ const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 // apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
 func (c *SetLaunchKey) apply(a *applier) any {
 	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
-		return newRefusal(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
+		return newRefusal(model.CodeInvalid, "%q is not the id of a key", c.Key)
 	}
 
 	s := a.s
@@ -39,13 +39,13 @@ func (c *SetLaunchKey) apply(a *applier) any {
 	// Dropping the unused keys may have made c.Key the last entry again.
 	if currentLaunchKey(s.LaunchKeys) != c.Key {
 		nextLaunch := s.LastLaunch + 1
-		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: nextLaunch, Key: c.Key})
+		s.LaunchKeys = append(s.LaunchKeys, model.LaunchKey{From: nextLaunch, Key: c.Key})
 	}
 	return Done{}
 }
 
 // currentLaunchKey returns the ID of the cluster key that new launches use, or "" if keys is empty.
-func currentLaunchKey(keys []saltpeter.LaunchKey) string {
+func currentLaunchKey(keys []model.LaunchKey) string {
 	if len(keys) == 0 {
 		return ""
 	}
@@ -54,7 +54,7 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 
 // launchKeysInUse returns the cluster keys that are still needed at nowMillis, in a new slice. A key is needed as long
 // as a wrapper may still use it to report a result.
-func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
+func (s *state) launchKeysInUse(nowMillis int64) []model.LaunchKey {
 	used := make(map[int]bool) // by index in s.LaunchKeys
 	s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
@@ -62,7 +62,7 @@ func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
 		}
 	})
 
-	var list []saltpeter.LaunchKey
+	var list []model.LaunchKey
 	for i, k := range s.LaunchKeys {
 		if used[i] {
 			list = append(list, k)
@@ -126,8 +126,8 @@ func (r *run) mayGetResultFromLostMachine() bool {
 
 // clusterKeyIndexForLaunch returns the index in s.LaunchKeys of the cluster key that was current when the given launch
 // was made. It returns -1 if the launch is older than all the keys.
-func (s *state) clusterKeyIndexForLaunch(id saltpeter.LaunchID) int {
-	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
+func (s *state) clusterKeyIndexForLaunch(id model.LaunchID) int {
+	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k model.LaunchKey, id model.LaunchID) int {
 		return cmp.Compare(k.From, id)
 	})
 	if found {

@@ -3,7 +3,7 @@ package fsm
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Users start runs in two ways. StartRun starts a job from the configuration. RunCommand starts a one-off job, whose
@@ -14,22 +14,22 @@ import (
 func (c *StartRun) apply(a *applier) any {
 	s := a.s
 	req := &c.Request
-	var noOneOffDigest saltpeter.Digest
+	var noOneOffDigest model.Digest
 	if result := a.checkIdempotencyKey(req, noOneOffDigest); result != nil {
 		return result
 	}
 
 	j := s.mutableJob(req.Job)
 	if j == nil || !j.Active {
-		return newRefusal(saltpeter.CodeNotFound, "job %q not found", req.Job)
+		return newRefusal(model.CodeNotFound, "job %q not found", req.Job)
 	}
 	def := s.definitionByDigest(j.Digest).job
 	if refusal := a.checkGroupAccess("job "+j.Name, def.Group); refusal != nil {
 		return refusal
 	}
-	obstacles := s.findObstacles(j, saltpeter.CauseManual, activeAt(a.env.Millis))
+	obstacles := s.findObstacles(j, model.CauseManual, activeAt(a.env.Millis))
 	if obstacles.shadow {
-		return newRefusal(saltpeter.CodeConflict,
+		return newRefusal(model.CodeConflict,
 			"not started: group %q is in shadow mode, so another scheduler runs its jobs", j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
@@ -41,7 +41,7 @@ func (c *StartRun) apply(a *applier) any {
 	}
 	// The request's parameters were validated against the definition with this digest.
 	if req.Digest != "" && req.Digest != j.Digest.String() {
-		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
+		return newRefusal(model.CodeConflict, "not started: job %q has changed just now", req.Job).
 			withHint("try again")
 	}
 
@@ -51,12 +51,12 @@ func (c *StartRun) apply(a *applier) any {
 	if refusal := a.checkManualStartOverlap(j, def, req); refusal != nil {
 		return refusal
 	}
-	return a.startManualRun(j, def, req, saltpeter.CauseManual, noOneOffDigest)
+	return a.startManualRun(j, def, req, model.CauseManual, noOneOffDigest)
 }
 
 // checkManualStartOverlap refuses a manual start if an active run of the job blocks it. It returns nil if nothing
 // blocks the new run, or if the new run can wait in the job's queue.
-func (a *applier) checkManualStartOverlap(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) *Refusal {
+func (a *applier) checkManualStartOverlap(j *job, def *model.Job, req *model.StartRequest) *Refusal {
 	s := a.s
 	var noIgnoredRun *run
 	blocker := s.findOverlapBlocker(j, def, s.overlapScopeOfRequest(def, req), noIgnoredRun, a.env.Millis)
@@ -65,34 +65,34 @@ func (a *applier) checkManualStartOverlap(j *job, def *saltpeter.Job, req *saltp
 	}
 
 	if blocker.isLost {
-		return newRefusal(saltpeter.CodeConflict, "not started: %s is lost and may still be running", blocker).
+		return newRefusal(model.CodeConflict, "not started: %s is lost and may still be running", blocker).
 			withHint("wait for its result, or release the job: %s", s.formatCommandHint("kill", blocker.runID))
 	}
 	if def.Queue != "" {
-		return newRefusal(saltpeter.CodeConflict,
+		return newRefusal(model.CodeConflict,
 			"not started: another start is already queued, and only one can wait").
 			withHint("see: %s", s.formatCommandHint("runs", j.Name))
 	}
-	return newRefusal(saltpeter.CodeConflict,
+	return newRefusal(model.CodeConflict,
 		"not started: previous run %s is still running (allow_overlap is off)", blocker).
 		withHint("wait for it, or: %s", s.formatCommandHint("kill", blocker.runID))
 }
 
 // refuseStartDuringWindow returns the refusal for a manual start that the maintenance window or pause w prevents.
-func (a *applier) refuseStartDuringWindow(w *saltpeter.Window) *Refusal {
-	return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+func (a *applier) refuseStartDuringWindow(w *model.Window) *Refusal {
+	return newRefusal(model.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
 		withHint("%s", howToEndMaintenance(w))
 }
 
 // howToEndMaintenance returns a hint that tells the user how to end the maintenance window w.
-func howToEndMaintenance(w *saltpeter.Window) string {
+func howToEndMaintenance(w *model.Window) string {
 	if w.File {
 		return "remove it from saltpeter_maintenance in the configuration files"
 	}
 	switch w.Scope {
-	case saltpeter.ScopeGroup:
+	case model.ScopeGroup:
 		return "lift it: spctl maintenance off --group " + w.Name
-	case saltpeter.ScopeJob:
+	case model.ScopeJob:
 		return "lift it: spctl maintenance off --job " + w.Name
 	default:
 		return "lift it: spctl maintenance off --all"
@@ -102,8 +102,8 @@ func howToEndMaintenance(w *saltpeter.Window) string {
 // RunCommand is the command that runs a one-off job, as spctl exec does. It carries the job's definition, because the
 // job is not in the configuration. Request.Key must be set.
 type RunCommand struct {
-	Definition []byte                 `cbor:"1,keyasint" since:"38,spctl exec"`
-	Request    saltpeter.StartRequest `cbor:"2,keyasint" since:"38,spctl exec"`
+	Definition []byte             `cbor:"1,keyasint" since:"38,spctl exec"`
+	Request    model.StartRequest `cbor:"2,keyasint" since:"38,spctl exec"`
 }
 
 // Code implements [Command].
@@ -112,20 +112,20 @@ func (*RunCommand) Code() Code { return CodeRunCommand }
 // apply stores the one-off job's definition, and starts a run of it.
 func (c *RunCommand) apply(a *applier) any {
 	s := a.s
-	digest := saltpeter.DigestOf(c.Definition)
+	digest := model.DigestOf(c.Definition)
 	if result := a.checkIdempotencyKey(&c.Request, digest); result != nil {
 		return result
 	}
 
 	if len(a.env.Groups) > 0 {
-		return newRefusal(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
+		return newRefusal(model.CodeForbidden, "a role limited to groups can't use spctl exec")
 	}
 	if c.Request.At != 0 && s.rulesActive(allowsPlannedStarts) {
-		return newRefusal(saltpeter.CodeInvalid, "spctl exec can't be planned for later")
+		return newRefusal(model.CodeInvalid, "spctl exec can't be planned for later")
 	}
-	def, err := saltpeter.DecodeJob(c.Definition)
-	if err != nil || !def.OneOff || def.Name != saltpeter.ExecJob {
-		return newRefusal(saltpeter.CodeInvalid, "invalid definition for spctl exec")
+	def, err := model.DecodeJob(c.Definition)
+	if err != nil || !def.OneOff || def.Name != model.ExecJob {
+		return newRefusal(model.CodeInvalid, "invalid definition for spctl exec")
 	}
 	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis); w != nil {
 		return a.refuseStartDuringWindow(w)
@@ -138,7 +138,7 @@ func (c *RunCommand) apply(a *applier) any {
 		j = &job{gen: s.gen, Name: def.Name}
 		s.jobs.Set(j.Name, j)
 	case j.Active:
-		return newRefusal(saltpeter.CodeConflict,
+		return newRefusal(model.CodeConflict,
 			"not started: spctl exec needs the name %s, but a job has it", def.Name).
 			withHint("rename that job")
 	}
@@ -152,7 +152,7 @@ func (c *RunCommand) apply(a *applier) any {
 		defer s.markRemovedJobForPruning(j)
 	}
 
-	return a.startManualRun(j, def, &c.Request, saltpeter.CauseExec, digest)
+	return a.startManualRun(j, def, &c.Request, model.CauseExec, digest)
 }
 
 // maxShownCommandBytes is how much of a one-off shell command is stored in its run, for display in lists.
@@ -160,9 +160,9 @@ const maxShownCommandBytes = 500
 
 // checkIdempotencyKey detects repeated start requests. It returns nil if req is new, and the original result if req is
 // a repeat. It returns a *Refusal if the key is missing or was used for a different request.
-func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest saltpeter.Digest) any {
+func (a *applier) checkIdempotencyKey(req *model.StartRequest, defDigest model.Digest) any {
 	if req.Key == "" {
-		return newRefusal(saltpeter.CodeInvalid, "a manual start needs an idempotency key")
+		return newRefusal(model.CodeInvalid, "a manual start needs an idempotency key")
 	}
 
 	digest := requestDigest(req, defDigest)
@@ -176,7 +176,7 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 	case !ok:
 		return nil
 	case previous.RequestDigest != digest:
-		return newRefusal(saltpeter.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
+		return newRefusal(model.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
 			req.Key, previous.RunID).
 			withHint("use a new key for a new request")
 	default:
@@ -205,7 +205,7 @@ func (a *applier) wasStartedByAnotherActor(id string) bool {
 // startManualRun starts the requested run and remembers the request's idempotency key. The defDigest argument
 // identifies the definition of a one-off job, and is zero for other jobs.
 func (a *applier) startManualRun(
-	j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string, defDigest saltpeter.Digest,
+	j *job, def *model.Job, req *model.StartRequest, cause string, defDigest model.Digest,
 ) any {
 	if refusal := a.checkManualRunLimits(j, req); refusal != nil {
 		return refusal
@@ -233,7 +233,7 @@ func (a *applier) startManualRun(
 
 // newManualRun returns a new run of j for the user's request req. The caller must add the run to the state with
 // registerNewRun.
-func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string) *run {
+func (a *applier) newManualRun(j *job, def *model.Job, req *model.StartRequest, cause string) *run {
 	r := a.newRun(j, def, a.env.Tick())
 	a.s.namedMachines += len(req.Machines) // counts the machines requested by runs that have no targets yet
 	r.Key = req.Key
@@ -245,7 +245,7 @@ func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartR
 	repeatsFullRun := false
 	if r.Parent != "" {
 		parent := a.s.runs.findByID(r.Parent)
-		r.Cause = saltpeter.CauseRerun
+		r.Cause = model.CauseRerun
 		a.s.inheritTriggeringRun(r, parent)
 		repeatsFullRun = parent != nil && parent.Job == r.Job && a.s.isRequestedAsFullRun(parent)
 	}
@@ -255,15 +255,15 @@ func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartR
 
 // requestDigest hashes the content of req, excluding its idempotency key. For a one-off job, the hash also covers
 // defDigest, the digest of the job's definition. For other jobs, defDigest is zero.
-func requestDigest(req *saltpeter.StartRequest, defDigest saltpeter.Digest) saltpeter.Digest {
+func requestDigest(req *model.StartRequest, defDigest model.Digest) model.Digest {
 	withoutKey := *req
 	withoutKey.Key = ""
 	b, err := cborEncoder.Marshal(withoutKey)
 	if err != nil { // cannot happen: a request contains only strings
-		return saltpeter.Digest{}
+		return model.Digest{}
 	}
-	if defDigest != (saltpeter.Digest{}) {
+	if defDigest != (model.Digest{}) {
 		b = append(b, defDigest[:]...)
 	}
-	return saltpeter.DigestOf(b)
+	return model.DigestOf(b)
 }

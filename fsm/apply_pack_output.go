@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // While a run is active, each machine's output is stored separately. After the run has finished, the leader compacts

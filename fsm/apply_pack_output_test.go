@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -28,7 +28,7 @@ var machineOutput = strings.Repeat("all is well\n", 50)
 // packFixture holds a finished run on ten machines that each printed machineOutput. The last machine is lost.
 type packFixture struct {
 	*harness
-	first, lost saltpeter.TargetRef
+	first, lost model.TargetRef
 }
 
 func newPackFixture(t *testing.T, outputTotal int64) packFixture {
@@ -49,7 +49,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 		t.Fatalf("active run: got %d parts, wait = %t, err = %v; want no parts and wait", len(parts), wait, err)
 	}
 	h.applyAsLeader(&EndTargets{
-		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}},
+		Run: r.Num, Ends: []model.TargetEnd{{Target: 9, From: model.Started, State: model.Lost}},
 	})
 	return packFixture{h, targetRef(launch, 0), targetRef(launch, 9)}
 }
@@ -80,7 +80,7 @@ func (f packFixture) reportLateOutput() {
 // also checks that the replicated state counts exactly the store's live bytes.
 func (f packFixture) assertOutput(keys int, first, lost string) {
 	f.t.Helper()
-	read := func(ref saltpeter.TargetRef) string {
+	read := func(ref model.TargetRef) string {
 		key, _ := f.store.View().OutputKey(ref)
 		b := make([]byte, 1000)
 		n, _ := f.store.Output().ReadAt(key, b, 0)
@@ -139,7 +139,7 @@ func TestPackedOutput(t *testing.T) {
 		{"comes from a deposed leader", largeTotal, func(f packFixture) {
 			env := f.envelope()
 			env.Term, f.term = f.term, f.term+1
-			mustReject(f.t, f.applyWith(env, &PackOutput{Parts: f.buildParts()}), saltpeter.CodeNoLeader)
+			mustReject(f.t, f.applyWith(env, &PackOutput{Parts: f.buildParts()}), model.CodeNoLeader)
 			f.assertOutput(10, machineOutput, machineOutput)
 		}},
 		{"is overtaken by retention", 2000, func(f packFixture) {
@@ -197,7 +197,7 @@ func TestPackedOutput(t *testing.T) {
 }
 
 func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
-	defaultTotal := saltpeter.DefaultSettings().OutputTotal
+	defaultTotal := model.DefaultSettings().OutputTotal
 	for _, c := range []struct {
 		rules   Command
 		written string
@@ -207,7 +207,7 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		{NewestRules(), `{"output_total":"2GiB"}`, defaultTotal},
 		{&Rules3{}, `{}`, defaultTotal},
 	} {
-		h, settings := newHarnessWithRules(t, noRules), saltpeter.DefaultSettings()
+		h, settings := newHarnessWithRules(t, noRules), model.DefaultSettings()
 		settings.Written = []byte(c.written)
 		h.apply(c.rules)
 		h.configure(settings)

@@ -3,8 +3,8 @@ package fsm
 import (
 	"math"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // A wrapper runs a job's command on one machine, and reports what happens as a series of updates. Updates with output
@@ -28,7 +28,7 @@ func (c *Report) apply(a *applier) any {
 	}
 
 	// Build the responses after applying all reports, so that a repeated command returns the same responses.
-	result := ReportResult{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
+	result := ReportResult{Answers: make([]model.ReportResponse, len(c.Reports))}
 	for i := range c.Reports {
 		result.Answers[i] = a.reportResponse(&c.Reports[i])
 	}
@@ -36,7 +36,7 @@ func (c *Report) apply(a *applier) any {
 }
 
 // applyReport applies the updates that one wrapper has reported, unless the report must be rejected.
-func (a *applier) applyReport(report *saltpeter.Report) {
+func (a *applier) applyReport(report *model.Report) {
 	if a.reasonToRejectReport(report) != "" {
 		return
 	}
@@ -57,7 +57,7 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 }
 
 // reasonToRejectReport returns why a wrapper's report is rejected, or "" if it is accepted.
-func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
+func (a *applier) reasonToRejectReport(report *model.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
 		return rejectUnknownRun
@@ -76,8 +76,8 @@ func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 }
 
 // reportResponse tells a wrapper how far its updates have been accepted, and whether it must kill its command.
-func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportResponse {
-	resp := saltpeter.ReportResponse{Ref: report.Ref, Refused: a.reasonToRejectReport(report)}
+func (a *applier) reportResponse(report *model.Report) model.ReportResponse {
+	resp := model.ReportResponse{Ref: report.Ref, Refused: a.reasonToRejectReport(report)}
 	if resp.Refused != "" {
 		return resp
 	}
@@ -97,20 +97,20 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 
 // applyWrapperUpdate applies one update from the wrapper of r's i-th target. It ignores output and results that arrive
 // out of order. The response then tells the wrapper which sequence number to send next.
-func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update) {
+func (a *applier) applyWrapperUpdate(r *run, i uint32, update *model.Update) {
 	switch update.Kind {
-	case saltpeter.UpdateStarted:
+	case model.UpdateStarted:
 		a.recordStarted(r, i, update)
-	case saltpeter.UpdateOutput, saltpeter.UpdateSkip: // a skip stands for output that the wrapper left out
+	case model.UpdateOutput, model.UpdateSkip: // a skip stands for output that the wrapper left out
 		if a.checkUpdateInSequence(r, i, update) && canStoreChunk(update) {
 			a.recordStarted(r, i, update)
 			a.recordOutput(r, i, update)
 		}
-	case saltpeter.UpdateResult:
+	case model.UpdateResult:
 		if a.checkUpdateInSequence(r, i, update) {
 			a.recordStarted(r, i, update)
 			result := resultFromUpdate(update)
-			mayReboot := result.state == saltpeter.OK && a.s.definitionOfRun(r).Reboot != nil
+			mayReboot := result.state == model.OK && a.s.definitionOfRun(r).Reboot != nil
 			if mayReboot && a.continueAfterCommand(r, i, &result) {
 				return
 			}
@@ -119,31 +119,31 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 			a.recordConfirmedResult(r, i, result)
 			a.correctTimesOfDelayedResult(r, i, update)
 		}
-	case saltpeter.UpdateDeclined:
+	case model.UpdateDeclined:
 		a.recordCommandNotStarted(r, i, update)
-	case saltpeter.UpdateRemark:
+	case model.UpdateRemark:
 		r.mutableTarget(i).Text = update.Text
 		a.markRunChanged(r.Num)
-	case saltpeter.UpdateSoftTimeout:
+	case model.UpdateSoftTimeout:
 		// Wrappers repeat this update after they reconnect.
 		if r.targetAt(i).hasFlag(flagSoftTimeout) {
 			return
 		}
 		r.mutableTarget(i).Flags |= flagSoftTimeout
-		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventSoftTimeout, Text: update.Text})
+		a.emitTargetEvent(r, i, model.Event{Type: model.EventSoftTimeout, Text: update.Text})
 	}
 }
 
 // checkUpdateInSequence reports whether an update has the next expected sequence number for target i of the run. After
 // a gap in the numbers, it rejects that target's remaining updates in the same Report command.
-func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
+func (a *applier) checkUpdateInSequence(r *run, i uint32, update *model.Update) bool {
 	ref := r.targetRef(i)
 	next := r.targetAt(i).NextSeq
 	// Remember the gap. If later updates in this command could fill it, applying the command a second time would accept
 	// an update that was rejected the first time.
 	if update.Seq > next {
 		if a.seqGaps == nil {
-			a.seqGaps = make(map[saltpeter.TargetRef]bool)
+			a.seqGaps = make(map[model.TargetRef]bool)
 		}
 		a.seqGaps[ref] = true
 	}
@@ -152,12 +152,12 @@ func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Upda
 
 // recordStarted records that the command is running on the run's i-th machine. If the leader had given up on that
 // machine as lost, the machine is marked as reconnected.
-func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
+func (a *applier) recordStarted(r *run, i uint32, update *model.Update) {
 	t := r.targetAt(i)
 	wasAssumedLost := t.State.Final() && t.hasFlag(flagAssumed)
 	switch {
-	case t.State == saltpeter.Granted:
-		t = a.setTargetState(r, i, saltpeter.Started)
+	case t.State == model.Granted:
+		t = a.setTargetState(r, i, model.Started)
 		t.StartedMillis = a.commandStartMillis(t, update)
 	case wasAssumedLost && !t.hasFlag(flagReconnected):
 		t = r.mutableTarget(i)
@@ -171,7 +171,7 @@ func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 }
 
 // commandStartMillis returns when t's command started, in Unix milliseconds. update must be the first update for t.
-func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
+func (a *applier) commandStartMillis(t *target, update *model.Update) int64 {
 	// A wrapper reports the start at once, unless the cluster was down. Clusters that haven't activated Rules5 assume
 	// this for every command.
 	isWrapperless := t.nonce != nil && t.nonce.IsWrapperless()
@@ -184,7 +184,7 @@ func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 
 
 	// A command without a wrapper may report nothing until it ends. Use the time at which it was sent through Salt.
 	sentMillis := t.GrantedMillis
-	if update.Kind == saltpeter.UpdateStarted {
+	if update.Kind == model.UpdateStarted {
 		// The update says how long after the permission the command was sent.
 		sentMillis += int64(min(update.AtMillis, math.MaxInt32))
 	}
@@ -196,9 +196,9 @@ const minResultDelayMillis = 5000
 
 // correctTimesOfDelayedResult sets target i's duration to what its wrapper measured, if the result or the start had
 // to wait for the cluster. A kill keeps its time, which orders it among the other kills.
-func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *saltpeter.Update) {
+func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *model.Update) {
 	t := r.mutableTarget(i)
-	if !a.s.usesReportedDurations() || result.AtMillis == 0 || t.State == saltpeter.Killed || t.hasFlag(flagReplaced) {
+	if !a.s.usesReportedDurations() || result.AtMillis == 0 || t.State == model.Killed || t.hasFlag(flagReplaced) {
 		return
 	}
 	duration := int64(min(result.AtMillis, maxMillis))
@@ -211,21 +211,21 @@ func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *saltpete
 }
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.
-func canStoreChunk(update *saltpeter.Update) bool {
-	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxSkipSpan &&
-		update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
+func canStoreChunk(update *model.Update) bool {
+	return update.Seq < model.MaxSeq && update.Covers <= model.MaxSkipSpan &&
+		update.Skipped <= model.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
 // recordOutput stores a chunk of output for target i. Output beyond the target's limits is not stored, and is only
 // counted as truncated.
-func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
+func (a *applier) recordOutput(r *run, i uint32, update *model.Update) {
 	t := r.mutableTarget(i)
 	job := a.s.definitionOfRun(r)
 	withinChunkLimit := !a.s.rulesActive(limitsOutputChunks) || update.Seq <= maxStoredChunks(job)
 
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	switch {
-	case update.Kind == saltpeter.UpdateSkip:
+	case update.Kind == model.UpdateSkip:
 		// The wrapper has left out some output. The gap may cover several sequence numbers, and is stored under the
 		// last one.
 		frame = outlog.Frame{
@@ -268,7 +268,7 @@ func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Fr
 }
 
 // resultFromUpdate converts the result that a wrapper has reported into a target's result.
-func resultFromUpdate(update *saltpeter.Update) targetResult {
+func resultFromUpdate(update *model.Update) targetResult {
 	result := targetResult{
 		text:  update.Text,
 		final: true,
@@ -277,21 +277,21 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 		signal: min(max(update.Signal, 0), math.MaxUint8),
 	}
 	switch {
-	case update.Cause == saltpeter.EndKill:
-		result.state = saltpeter.Killed
-	case update.Cause == saltpeter.EndTimeout:
-		result.state = saltpeter.TimedOut
+	case update.Cause == model.EndKill:
+		result.state = model.Killed
+	case update.Cause == model.EndTimeout:
+		result.state = model.TimedOut
 	case update.Code == 0:
-		result.state = saltpeter.OK
+		result.state = model.OK
 	default:
-		result.state = saltpeter.Failed
+		result.state = model.Failed
 	}
 	return result
 }
 
 // recordCommandNotStarted records that a wrapper declined to run the command after getting permission. It does nothing
 // if the command is known to have started.
-func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
+func (a *applier) recordCommandNotStarted(r *run, i uint32, update *model.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
 		return
@@ -299,16 +299,16 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 
 	result := targetResult{text: update.Text, final: true}
 	switch {
-	case update.Cause == saltpeter.EndKill:
-		result.state = saltpeter.Killed
-	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(letsMachinesDecline):
-		result.state = saltpeter.Unmatched
-	case update.Cause == saltpeter.EndRepeated && a.s.recordsRepeatedStarts():
-		result.state = saltpeter.NotStarted
-		result.reason = saltpeter.ReasonRepeated
+	case update.Cause == model.EndKill:
+		result.state = model.Killed
+	case update.Cause == model.EndUnmatched && a.s.rulesActive(letsMachinesDecline):
+		result.state = model.Unmatched
+	case update.Cause == model.EndRepeated && a.s.recordsRepeatedStarts():
+		result.state = model.NotStarted
+		result.reason = model.ReasonRepeated
 	default:
-		result.state = saltpeter.NotStarted
-		result.reason = saltpeter.ReasonDeclined
+		result.state = model.NotStarted
+		result.reason = model.ReasonDeclined
 	}
 	a.recordConfirmedResult(r, i, result)
 }

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // A backup is restored through the log, so that all nodes switch to it at the same entry. RestorePart commands upload
@@ -27,7 +27,7 @@ const restoredKeyBit = 1 << 63
 func (c *RestorePart) apply(a *applier) any {
 	s := a.s
 	if c.ID == "" || c.Part < 0 {
-		return newRefusal(saltpeter.CodeInvalid, "invalid restore id or part number")
+		return newRefusal(model.CodeInvalid, "invalid restore id or part number")
 	}
 
 	draft := s.restoreDraft
@@ -42,13 +42,13 @@ func (c *RestorePart) apply(a *applier) any {
 	if c.Part == 0 {
 		// c.Epoch is the epoch in which the user asked for the restore, or 0 to skip this check.
 		if c.Epoch != 0 && c.Epoch != s.Epoch {
-			return newRefusal(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
+			return newRefusal(model.CodeConflict, "the cluster was restored or recovered during this restore").
 				withHint("check what was restored, then start again")
 		}
 		a.discardPartialRestore()
 		draft = &partialRestoreUpload{id: c.ID, outputKeys: newOrderedMap[uint64, uint64]()}
 	} else if !isSameUpload || c.Part != draft.nextPart {
-		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
+		return newRefusal(model.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
 
 	updated := *draft // s.restoreDraft is replaced only if the part is accepted
@@ -60,14 +60,14 @@ func (c *RestorePart) apply(a *applier) any {
 	case backup.KindOutput:
 		frames, err := backup.DecodeFrames(c.Data)
 		if err != nil {
-			return newRefusal(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
+			return newRefusal(model.CodeInvalid, "part %d can't be read: %v", c.Part, err)
 		}
 		if !canStoreFrames(frames) {
-			return newRefusal(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
+			return newRefusal(model.CodeInvalid, "part %d has frames that can't be stored", c.Part)
 		}
 		a.stageBackupOutput(&updated, frames)
 	default:
-		return newRefusal(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
+		return newRefusal(model.CodeInvalid, "unknown part kind %d", c.Kind)
 	}
 	s.restoreDraft = &updated
 	return RestorePartResult{Next: updated.nextPart}
@@ -77,8 +77,8 @@ func (c *RestorePart) apply(a *applier) any {
 func canStoreFrames(frames []backup.Frame) bool {
 	for i := range frames {
 		f := &frames[i]
-		hasValidSeq := f.Seq > 0 && f.Seq < saltpeter.MaxSeq
-		if !hasValidSeq || f.Skipped > saltpeter.MaxSkipped || len(f.Data) > outlog.MaxData {
+		hasValidSeq := f.Seq > 0 && f.Seq < model.MaxSeq
+		if !hasValidSeq || f.Skipped > model.MaxSkipped || len(f.Data) > outlog.MaxData {
 			return false
 		}
 	}
@@ -125,7 +125,7 @@ func (c *Restore) apply(a *applier) any {
 	}
 	draft := s.restoreDraft
 	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
-		return newRefusal(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
+		return newRefusal(model.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
 	}
 
 	restored, err := readBackupState(draft.stateChunks, s.runs.runPackingConfig, a.effects.reportProgress)
@@ -137,13 +137,13 @@ func (c *Restore) apply(a *applier) any {
 	}
 	if err != nil {
 		a.discardPartialRestore()
-		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
+		return newRefusal(model.CodeInvalid, "the backup can't be read: %v", err)
 	}
 	allowOtherCluster := c.Foreign
 	isForeign := restored.ClusterID != s.ClusterID
 	if isForeign && !allowOtherCluster {
 		a.discardPartialRestore()
-		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
+		return newRefusal(model.CodeConflict, "the backup is of cluster %s, this is %s",
 			restored.ClusterID, s.ClusterID)
 	}
 

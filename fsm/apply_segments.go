@@ -3,8 +3,8 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // Command output and the change feed are stored in segment files, which are identical on all nodes. Changes to those
@@ -31,8 +31,8 @@ func (c *LoseSegments) apply(a *applier) any {
 	if c.Feed {
 		storeName = "the change feed"
 	}
-	a.emitEvent(saltpeter.Event{
-		Type:  saltpeter.EventNodeChanged,
+	a.emitEvent(model.Event{
+		Type:  model.EventNodeChanged,
 		Actor: a.env.Actor,
 		Text:  fmt.Sprintf("%d segments of %s are on no node any more", len(lost), storeName),
 	})

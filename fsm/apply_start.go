@@ -3,7 +3,7 @@ package fsm
 import (
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A launch starts a wrapper on each machine, and may start more than one if it is repeated. The command must still run
@@ -38,7 +38,7 @@ func (c *StartTarget) apply(a *applier) any {
 		return result
 	}
 	a.flagDuplicateMachineID(r, req.Ref.Target, wrapper)
-	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
+	if t := r.targetAt(req.Ref.Target); t.State != model.Launched {
 		return t.responseToStartRequest(req.Nonce)
 	}
 	return a.grantCommandStart(r, req)
@@ -56,8 +56,8 @@ func (c *RefuseLock) apply(a *applier) any {
 	r = a.s.mutableRun(r.Num)
 	i := c.Refusal.Ref.Target
 	a.flagDuplicateMachineID(r, i, wrapper)
-	if r.targetAt(i).State == saltpeter.Launched {
-		a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, c.Refusal.Text))
+	if r.targetAt(i).State == model.Launched {
+		a.endTarget(r, i, notStartedResult(model.ReasonDeclined, c.Refusal.Text))
 		a.finishRunIfDone(r)
 	}
 	return Done{}
@@ -69,7 +69,7 @@ func (c *RefuseLock) apply(a *applier) any {
 // On success, it returns true and the answer that a StartTarget command would give. If it returns false, the caller
 // must propose a StartTarget or RefuseLock command.
 func (v *View) DecidedGrant(
-	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
+	ref model.TargetRef, wrapper *model.WrapperInfo, nonce model.Nonce,
 ) (result GrantResult, decided bool) {
 	r, reason := v.s.findRequestedRun(ref, wrapper)
 	if r == nil {
@@ -78,12 +78,12 @@ func (v *View) DecidedGrant(
 	return r.decidedGrant(ref.Target, wrapper, nonce)
 }
 
-func (r *run) decidedGrant(i uint32, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (GrantResult, bool) {
+func (r *run) decidedGrant(i uint32, wrapper *model.WrapperInfo, nonce model.Nonce) (GrantResult, bool) {
 	t := r.targetAt(i)
 	if p := r.rebootOf(i); p != nil {
 		return t.decidedStepGrant(p, wrapper, nonce)
 	}
-	if t.State == saltpeter.Launched || t.isOtherHostWithSameID(wrapper) {
+	if t.State == model.Launched || t.isOtherHostWithSameID(wrapper) {
 		return GrantResult{}, false
 	}
 	return t.responseToStartRequest(nonce), true
@@ -91,7 +91,7 @@ func (r *run) decidedGrant(i uint32, wrapper *saltpeter.WrapperInfo, nonce saltp
 
 // findRequestedRun returns the run that a wrapper's request refers to. The caller must not modify it. If the wrapper's
 // launch ID or machine doesn't match the target, it returns nil and the reason.
-func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo) (r *run, reason string) {
+func (s *state) findRequestedRun(ref model.TargetRef, wrapper *model.WrapperInfo) (r *run, reason string) {
 	r, ok := s.runs.Get(ref.Run)
 	if !ok || ref.Target >= r.numTargets() {
 		return nil, rejectUnknownLaunch
@@ -109,36 +109,36 @@ func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.Wra
 
 // grantCommandStart gives the requesting wrapper permission to start the command. It refuses if the machine is under
 // maintenance or the request is too late. The target must be in state Launched.
-func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantResult {
+func (a *applier) grantCommandStart(r *run, req *model.GrantRequest) GrantResult {
 	i := req.Ref.Target
 	wrapper := &req.Sight
 
 	// There is no need to check for a kill: a killed target is no longer in state Launched.
 	if w := a.s.windows.activeForMachine(wrapper.Machine, a.env.Millis); w != nil {
-		state := a.s.stateForSkippedTarget(r, wrapper.Machine, saltpeter.InMaintenance)
+		state := a.s.stateForSkippedTarget(r, wrapper.Machine, model.InMaintenance)
 		a.endTarget(r, i, targetResult{state: state, text: describeWindow(w)})
 		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
 	}
 	if w := a.s.findStoppingWindow(r, a.env.Millis); w != nil {
-		a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, a.stopRollout(r, w)))
+		a.endTarget(r, i, notStartedResult(model.ReasonCanceled, a.stopRollout(r, w)))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
 	if reason := a.s.reasonTooLateToStart(r, a.env.Millis); reason != "" {
-		a.endTarget(r, i, notStartedResult(saltpeter.ReasonTooLate, reason))
+		a.endTarget(r, i, notStartedResult(model.ReasonTooLate, reason))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
-	if text := a.s.describePendingShutdown(wrapper, a.env.Millis); text != "" && r.Cause != saltpeter.CauseExec {
-		a.endTarget(r, i, targetResult{state: saltpeter.Unreachable, text: text})
+	if text := a.s.describePendingShutdown(wrapper, a.env.Millis); text != "" && r.Cause != model.CauseExec {
+		a.endTarget(r, i, targetResult{state: model.Unreachable, text: text})
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
 
 	// Only with allow_overlap can a newer start have run here since the retry got its targets.
 	if a.s.definitionOfRun(r).AllowOverlap && a.s.findOvertakenMachines(r)(wrapper.Machine) {
-		a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, overtakenText))
+		a.endTarget(r, i, notStartedResult(model.ReasonCanceled, overtakenText))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
@@ -146,14 +146,14 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 	if a.s.definitionOfRun(r).Reboot != nil {
 		if wrapper.InitStart == "" {
 			const text = "sp_wrapper on this machine is too old for reboot: nothing was run. Upgrade it."
-			a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, text))
+			a.endTarget(r, i, notStartedResult(model.ReasonDeclined, text))
 			a.finishRunIfDone(r)
 			return r.targetAt(i).responseToStartRequest(req.Nonce)
 		}
-		a.putReboot(r, saltpeter.RebootProgress{Target: i, Machine: wrapper.Machine, InitStart: wrapper.InitStart})
+		a.putReboot(r, model.RebootProgress{Target: i, Machine: wrapper.Machine, InitStart: wrapper.InitStart})
 	}
 
-	t := a.setTargetState(r, i, saltpeter.Granted)
+	t := a.setTargetState(r, i, model.Granted)
 	nonce := req.Nonce
 	t.nonce = &nonce
 	t.GrantedMillis = a.env.Millis
@@ -164,18 +164,18 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 
 // responseToStartRequest returns the response for a wrapper that asks to start t's command too late, or asks a second
 // time. It changes no state. Call it only if t has ended or has already been allowed to start.
-func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
+func (t *target) responseToStartRequest(nonce model.Nonce) GrantResult {
 	// A command that runs without a wrapper has a placeholder nonce, which no wrapper may use.
 	isGrantHolder := t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless()
 	switch {
-	case t.State == saltpeter.Granted && isGrantHolder:
+	case t.State == model.Granted && isGrantHolder:
 		// The wrapper that has the permission may ask again, until its command has started.
 		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
-	case t.State == saltpeter.Granted:
+	case t.State == model.Granted:
 		return GrantResult{Refusal: rejectAlreadyGranted}
-	case t.State == saltpeter.Started:
+	case t.State == model.Started:
 		return GrantResult{Refusal: rejectAlreadyStarted}
-	case t.State == saltpeter.InMaintenance:
+	case t.State == model.InMaintenance:
 		return GrantResult{Refusal: rejectMaintenance}
 	default:
 		return GrantResult{Refusal: "this target has ended: " + t.State.String()}
@@ -184,7 +184,7 @@ func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 
 // flagDuplicateMachineID sets flagTwoHosts on target i if the wrapper's request shows that two hosts share one machine
 // ID.
-func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
+func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *model.WrapperInfo) {
 	if r.targetAt(i).isOtherHostWithSameID(wrapper) && r.rebootOf(i) == nil {
 		r.mutableTarget(i).Flags |= flagTwoHosts
 		a.markRunChanged(r.Num)
@@ -194,13 +194,13 @@ func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.Wr
 // isOtherHostWithSameID detects two hosts that share one machine ID. It returns true if one host was already allowed to
 // run the command for this target, and the given wrapper is on a different host. It returns false if the target is
 // already flagged as having two hosts.
-func (t *target) isOtherHostWithSameID(wrapper *saltpeter.WrapperInfo) bool {
+func (t *target) isOtherHostWithSameID(wrapper *model.WrapperInfo) bool {
 	wasGranted := t.GrantedMillis != 0
 	if !wasGranted || t.hasFlag(flagTwoHosts) {
 		return false
 	}
 	// A different boot ID means a different host, unless the machine has rebooted.
 	reason := t.endReason()
-	mayHaveRebooted := reason == saltpeter.ReasonRebooted || reason == saltpeter.ReasonRebootFailed
+	mayHaveRebooted := reason == model.ReasonRebooted || reason == model.ReasonRebootFailed
 	return !t.hasFlag(flagRebooted) && !mayHaveRebooted && wrapper.BootID != t.host.Value().bootID
 }

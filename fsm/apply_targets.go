@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A new run is in state RunClaimed, and has no targets (machines) yet. The leader asks Salt which machines match, and
@@ -34,11 +34,11 @@ func (a *applier) setTargets(c *SetTargets) any {
 	// c.Attempt identifies the list. r.ReplaceAttempt identifies the list, if any, that was used to kill the commands
 	// of earlier runs (see below). That list is not used a second time.
 	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt
-	if r.State != saltpeter.RunClaimed || alreadyUsed {
+	if r.State != model.RunClaimed || alreadyUsed {
 		return Done{} // a complete list was already applied, or the run has ended
 	}
 	if blocker := a.s.blockingRun(r); blocker != nil {
-		return newRefusal(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
+		return newRefusal(model.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
 	}
 
 	// Part 0 starts a new list. Later parts continue the stored one.
@@ -47,7 +47,7 @@ func (a *applier) setTargets(c *SetTargets) any {
 		draft = *r.draft
 	}
 	if draft.Attempt != c.Attempt || c.Part < 0 || draft.NextPart < c.Part {
-		return newRefusal(saltpeter.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
+		return newRefusal(model.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
 			c.Part, r.ID)
 	}
 	if draft.NextPart == c.Part { // otherwise this part is a repeat
@@ -94,7 +94,7 @@ func (c *EndTargets) apply(a *applier) any {
 
 	// A waiting target that may no longer start, for example because of maintenance, is skipped instead of failed.
 	// Clusters that haven't activated Rules5 fail it.
-	maySkip := a.s.rulesActive(rechecksWaitingRuns) && r.State == saltpeter.RunRunning
+	maySkip := a.s.rulesActive(rechecksWaitingRuns) && r.State == model.RunRunning
 	cancelReason := "" // why the whole run may no longer start
 	deadlinePassed := false
 	if maySkip {
@@ -115,7 +115,7 @@ func (c *EndTargets) apply(a *applier) any {
 			a.applyInferredStepEnd(r, *p, end)
 			continue
 		}
-		if maySkip && t.State == saltpeter.Waiting {
+		if maySkip && t.State == model.Waiting {
 			if reason := a.targetSkipReason(t, cancelReason); reason != "" {
 				a.skipTarget(r, end.Target, reason)
 				continue
@@ -130,24 +130,24 @@ func (c *EndTargets) apply(a *applier) any {
 // applyInferredTargetEnd ends the target t with a result that the leader inferred, for example because the machine went
 // silent. It ignores a result that the leader is not allowed to infer. deadlinePassed is true if the run's start_within
 // deadline has passed.
-func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
+func (a *applier) applyInferredTargetEnd(r *run, t *target, end model.TargetEnd, deadlinePassed bool) {
 	oldState, newState := end.From, end.State
 	// A machine declines a launch if its own Salt data doesn't match the job's targets.
-	declined := oldState == saltpeter.Launched && newState == saltpeter.Unmatched &&
+	declined := oldState == model.Launched && newState == model.Unmatched &&
 		a.s.rulesActive(letsMachinesDecline)
 	mayInfer := isValidEndForSilentMachine(oldState, newState) || declined || canInferWrapperlessResult(t, newState)
 
 	switch {
 	case mayInfer:
 		result := targetResult{state: newState, text: end.Text, assumed: commandMayHaveRun(oldState)}
-		if oldState == saltpeter.Waiting && newState == saltpeter.NotStarted && deadlinePassed {
-			result.reason = saltpeter.ReasonTooLate
+		if oldState == model.Waiting && newState == model.NotStarted && deadlinePassed {
+			result.reason = model.ReasonTooLate
 		}
-		if oldState == saltpeter.Waiting && len(r.Batches) == 0 && !deadlinePassed && a.s.exemptsHeldMachines() {
+		if oldState == model.Waiting && len(r.Batches) == 0 && !deadlinePassed && a.s.exemptsHeldMachines() {
 			r.DownAtStart++
 		}
 		a.endTarget(r, end.Target, result)
-	case newState == saltpeter.Failed && a.s.canEndTargetAfterReboot(t): // the leader proposes Failed for a reboot
+	case newState == model.Failed && a.s.canEndTargetAfterReboot(t): // the leader proposes Failed for a reboot
 		a.endRebootedTarget(r, end.Target, end.Text)
 	case oldState == newState && t.hasFlag(flagReconnected):
 		// A lost machine had reconnected, and is now silent again.
@@ -160,12 +160,12 @@ func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.Target
 // isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
 // responding. The new state must be Lost if the machine already had permission to start (Granted or Started). If it
 // had none, the new state must be NotStarted or Unreachable.
-func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
+func isValidEndForSilentMachine(oldState, newState model.TargetState) bool {
 	switch oldState {
-	case saltpeter.Waiting, saltpeter.Launched:
-		return newState == saltpeter.NotStarted || newState == saltpeter.Unreachable
-	case saltpeter.Granted, saltpeter.Started:
-		return newState == saltpeter.Lost
+	case model.Waiting, model.Launched:
+		return newState == model.NotStarted || newState == model.Unreachable
+	case model.Granted, model.Started:
+		return newState == model.Lost
 	default:
 		return false
 	}
@@ -173,21 +173,21 @@ func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 
 // commandMayHaveRun reports whether a machine that stopped responding in lastState may have run the command. That is
 // possible only if the machine had permission to start.
-func commandMayHaveRun(lastState saltpeter.TargetState) bool {
-	return lastState == saltpeter.Granted || lastState == saltpeter.Started
+func commandMayHaveRun(lastState model.TargetState) bool {
+	return lastState == model.Granted || lastState == model.Started
 }
 
 // canInferWrapperlessResult reports whether the leader may mark the target as timed out or killed without a report from
 // the machine. This is allowed only for a command that has no wrapper to send such a report.
-func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
+func canInferWrapperlessResult(t *target, newState model.TargetState) bool {
 	if t.nonce == nil || !t.nonce.IsWrapperless() {
 		return false
 	}
 	switch newState {
-	case saltpeter.TimedOut:
-		return t.State == saltpeter.Started
-	case saltpeter.Killed:
-		return t.hasFlag(flagKilling) && (t.State == saltpeter.Granted || t.State == saltpeter.Started)
+	case model.TimedOut:
+		return t.State == model.Started
+	case model.Killed:
+		return t.hasFlag(flagKilling) && (t.State == model.Granted || t.State == model.Started)
 	default:
 		return false
 	}
@@ -199,8 +199,8 @@ func (c *EndRun) apply(a *applier) any {
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
-	isValidState := c.State == saltpeter.RunLaunchFailed || c.State == saltpeter.RunNoTargets
-	if r.State != saltpeter.RunClaimed || !isValidState {
+	isValidState := c.State == model.RunLaunchFailed || c.State == model.RunNoTargets
+	if r.State != model.RunClaimed || !isValidState {
 		return Done{}
 	}
 
@@ -211,14 +211,14 @@ func (c *EndRun) apply(a *applier) any {
 			a.cancelWaitingTargets(r, reason)
 			return Done{}
 		}
-		if c.State == saltpeter.RunLaunchFailed {
-			r.EndReason = saltpeter.ReasonTooLate
+		if c.State == model.RunLaunchFailed {
+			r.EndReason = model.ReasonTooLate
 		}
 	}
 
 	r.Text = c.Text
-	if c.State == saltpeter.RunLaunchFailed {
-		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventLauncherError, Text: c.Text})
+	if c.State == model.RunLaunchFailed {
+		a.emitRunEvent(r, model.Event{Type: model.EventLauncherError, Text: c.Text})
 	}
 	a.finishRun(r, c.State)
 	return Done{}
@@ -229,8 +229,8 @@ func (c *EndRun) apply(a *applier) any {
 func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 	t := r.targetAt(i)
 	switch {
-	case t.State == saltpeter.InMaintenance:
-		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
+	case t.State == model.InMaintenance:
+		a.emitTargetEvent(r, i, model.Event{Type: model.EventMachineMaintenance, Text: t.Text})
 	case t.State.Final():
 		const replacesAssumed = false
 		a.emitMachineResultEvent(r, i, replacesAssumed)
@@ -241,8 +241,8 @@ func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 // leader had earlier guessed the machine's result, and the real result has now arrived.
 func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
-	a.emitTargetEvent(r, i, saltpeter.Event{
-		Type:    saltpeter.EventMachineResult,
+	a.emitTargetEvent(r, i, model.Event{
+		Type:    model.EventMachineResult,
 		Code:    int(t.Code),
 		State:   t.State.String(),
 		Text:    t.Text,
@@ -253,5 +253,5 @@ func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool)
 }
 
 func rejectMissingRun(num uint64) *Refusal {
-	return newRefusal(saltpeter.CodeNotFound, "run number %d not found", num)
+	return newRefusal(model.CodeNotFound, "run number %d not found", num)
 }

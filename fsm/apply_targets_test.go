@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSetTargetsInParts(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.now += 1000
 	num := h.claim("j", t0+1).Run
@@ -22,17 +22,17 @@ func TestSetTargetsInParts(t *testing.T) {
 		})
 	}
 
-	mustReject(t, applyPart("1", 1, true, nil, "x"), saltpeter.CodeConflict)
-	mustReject(t, applyPart("1", -1, true, nil, "x"), saltpeter.CodeConflict)
+	mustReject(t, applyPart("1", 1, true, nil, "x"), model.CodeConflict)
+	mustReject(t, applyPart("1", -1, true, nil, "x"), model.CodeConflict)
 	mustAccept(t, applyPart("1", 0, false, nil, "a", "b"))
-	mustReject(t, applyPart("1", 2, true, nil, "x"), saltpeter.CodeConflict)
-	mustReject(t, applyPart("2", 1, true, nil, "x"), saltpeter.CodeConflict)
+	mustReject(t, applyPart("1", 2, true, nil, "x"), model.CodeConflict)
+	mustReject(t, applyPart("2", 1, true, nil, "x"), model.CodeConflict)
 	mustAccept(t, applyPart("2", 0, false, []int{1, -1, 9}, "c", "d"))
 	mustAccept(t, applyPart("2", 1, false, []int{0}, "e", "c"))
 	mustAccept(t, applyPart("2", 1, false, []int{0}, "e", "c")) // a repeated part
 	mustAccept(t, applyPart("2", 2, true, nil, "f"))
 	var got []string
-	h.store.View().TargetsOf(num, 0, func(tgt saltpeter.Target) bool {
+	h.store.View().TargetsOf(num, 0, func(tgt model.Target) bool {
 		got = append(got, fmt.Sprint(tgt.Machine, " ", tgt.State))
 		return true
 	})
@@ -46,7 +46,7 @@ func TestSetTargetsInParts(t *testing.T) {
 		t.Fatal("a second target list changed the run's targets")
 	}
 
-	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
+	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), model.CodeNotFound)
 }
 
 func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
@@ -61,7 +61,7 @@ func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
 				h := newHarness(t)
 				job := testJob("j")
 				job.Batch.Size = 2
-				h.configure(saltpeter.DefaultSettings(), job)
+				h.configure(model.DefaultSettings(), job)
 
 				h.now += 1000
 				return h, &SetTargets{
@@ -98,11 +98,11 @@ func TestNumberOfTargets(t *testing.T) {
 		down    []int
 		picked  []string
 		targets int
-		state   saltpeter.RunState
+		state   model.RunState
 	}{
 		// Machine a is under maintenance in both cases.
-		{"enough are up", []int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK},
-		{"too few are up", []int{1, 2, 3, 5}, []string{"e"}, 3, saltpeter.RunFailed},
+		{"enough are up", []int{1, 5}, []string{"c", "d"}, 3, model.RunOK},
+		{"too few are up", []int{1, 2, 3, 5}, []string{"e"}, 3, model.RunFailed},
 	}
 
 	for _, test := range tests {
@@ -110,9 +110,9 @@ func TestNumberOfTargets(t *testing.T) {
 			h := newHarness(t)
 			j := testJob("j")
 			j.NumberOfTargets = 2
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
 			h.applyAsLeader(&SetTargets{
@@ -140,9 +140,9 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.NumberOfTargets = 1
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	machines := []string{"a", "b", "c"}
-	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
+	started := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 	if !slices.Equal(launch.Machines, machines) {
@@ -154,22 +154,22 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 // requested.
 func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	started := h.apply(&StartRun{
-		Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}},
+		Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}},
 	}).(RunStarted)
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
-	unmatched := h.target(saltpeter.TargetRef{Run: started.Run, Target: 1})
+	unmatched := h.target(model.TargetRef{Run: started.Run, Target: 1})
 	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" ||
-		unmatched.State != saltpeter.NotStarted || unmatched.Code != 254 || unmatched.Presumed ||
+		unmatched.State != model.NotStarted || unmatched.Code != 254 || unmatched.Presumed ||
 		unmatched.Text != "not matched by the job's targets" {
 		t.Fatalf("launched on %v, unmatched target = %+v; want only a launched, x not started",
 			launch.Machines, unmatched)
 	}
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, resultUpdate(1, 0))
-	if r := h.run(started.Run); r.State != saltpeter.RunFailed || r.Counts[saltpeter.OK] != 1 {
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted}, resultUpdate(1, 0))
+	if r := h.run(started.Run); r.State != model.RunFailed || r.Counts[model.OK] != 1 {
 		t.Errorf("run = %+v, want it failed with 1 machine ok", r)
 	}
 }
@@ -177,8 +177,8 @@ func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 func TestLaunchBatchOrder(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.AllowOverlap, j.Batch = true, saltpeter.Batch{Size: 2}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.AllowOverlap, j.Batch = true, model.Batch{Size: 2}
+	h.configure(model.DefaultSettings(), j)
 
 	r, first := h.launchRun("j", t0+1, "a", "b", "c")
 	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID ||
@@ -187,18 +187,18 @@ func TestLaunchBatchOrder(t *testing.T) {
 	}
 
 	// The first batch has not ended.
-	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), model.CodeConflict)
 	h.requestGrant(first, 0, 1)
-	h.report(targetRef(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(first, 0), 1, model.Update{Kind: model.UpdateStarted})
 	h.applyAsLeader(&EndTargets{
-		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}},
+		Run: r.Num, Ends: []model.TargetEnd{{Target: 1, From: model.Launched, State: model.NotStarted}},
 	})
 
 	// A started target still blocks the next batch.
-	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), model.CodeConflict)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
-	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 2}), saltpeter.CodeConflict)
-	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: -1}), saltpeter.CodeConflict)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 2}), model.CodeConflict)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: -1}), model.CodeConflict)
 	h.now -= 10_000 // launch IDs increase even if the clock goes backward
 	second := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if second.ID != first.ID+1 || !slices.Equal(second.Targets, []uint32{2}) || second.AllMatched ||
@@ -212,30 +212,30 @@ func TestLaunchBatchOrder(t *testing.T) {
 		t.Fatalf("LaunchedOn = %+v, want each machine found only under its own launch", got)
 	}
 
-	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), model.CodeNotFound)
 }
 
 // A launch that a deposed leader planned is rejected, so the new leader's launch is the only one.
 func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now += 1000
 	run := h.claim("j", t0+1).Run
 	staleEnv := h.envelope()
 	staleEnv.Term = h.term
 	h.applyAsLeader(&SetTargets{Run: run, Attempt: "a", Last: true, Machines: []string{"m"}})
 	h.term++
-	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	if got := h.run(run); len(got.Batches) != 0 || got.Counts[saltpeter.Launched] != 0 {
+	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), model.CodeNoLeader)
+	if got := h.run(run); len(got.Batches) != 0 || got.Counts[model.Launched] != 0 {
 		t.Fatalf("run = %+v, want nothing launched from an earlier term", got)
 	}
 	first := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
 	if first == nil || len(h.run(run).Batches) != 1 {
 		t.Fatalf("launch = %+v, want one batch launched in the current term", first)
 	}
-	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	ends := []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}
-	mustReject(t, h.applyWith(staleEnv, &EndTargets{Run: run, Ends: ends}), saltpeter.CodeNoLeader)
+	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), model.CodeNoLeader)
+	ends := []model.TargetEnd{{From: model.Launched, State: model.NotStarted}}
+	mustReject(t, h.applyWith(staleEnv, &EndTargets{Run: run, Ends: ends}), model.CodeNoLeader)
 }
 
 // A launcher may publish to the job's target expression only if the batch contains every machine that the expression
@@ -256,11 +256,11 @@ func TestLaunchAllMatched(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 			r := h.apply(&StartRun{
-				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset},
+				Request: model.StartRequest{Job: "j", Key: "k", Machines: test.subset},
 			}).(RunStarted)
 			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
 			launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch
@@ -273,39 +273,39 @@ func TestLaunchAllMatched(t *testing.T) {
 }
 
 func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
-	states := []saltpeter.TargetState{saltpeter.Waiting, saltpeter.Launched, saltpeter.Granted, saltpeter.Started}
+	states := []model.TargetState{model.Waiting, model.Launched, model.Granted, model.Started}
 	for _, actual := range states {
 		for _, from := range states {
-			for _, to := range saltpeter.TargetStates() {
+			for _, to := range model.TargetStates() {
 				h := newHarness(t)
 				j := testJob("j")
-				j.Batch = saltpeter.Batch{Size: 1}
-				h.configure(saltpeter.DefaultSettings(), j)
+				j.Batch = model.Batch{Size: 1}
+				h.configure(model.DefaultSettings(), j)
 
 				_, launch := h.launchRun("j", t0+1, "a", "b")
-				ref := saltpeter.TargetRef{Run: launch.Run, Target: uint32(boolToInt(actual == saltpeter.Waiting))}
-				if actual >= saltpeter.Granted {
+				ref := model.TargetRef{Run: launch.Run, Target: uint32(boolToInt(actual == model.Waiting))}
+				if actual >= model.Granted {
 					h.requestGrant(launch, 0, 1)
 				}
-				if actual == saltpeter.Started {
-					h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+				if actual == model.Started {
+					h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
 				}
-				end := saltpeter.TargetEnd{Target: ref.Target, From: from, State: to, Text: "silent"}
+				end := model.TargetEnd{Target: ref.Target, From: from, State: to, Text: "silent"}
 				mustAccept(t, h.applyAsLeader(&EndTargets{
-					Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}},
+					Run: ref.Run, Ends: []model.TargetEnd{end, {Target: 9, From: from, State: to}},
 				}))
-				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
-				validEnd := to == saltpeter.Lost || to == saltpeter.Failed // a reboot fails the command
+				beforeGrant := actual == model.Waiting || actual == model.Launched
+				validEnd := to == model.Lost || to == model.Failed // a reboot fails the command
 				if beforeGrant {
-					validEnd = to == saltpeter.NotStarted || to == saltpeter.Unreachable
+					validEnd = to == model.NotStarted || to == model.Unreachable
 				}
-				if to == saltpeter.Unmatched {
-					validEnd = actual == saltpeter.Launched
+				if to == model.Unmatched {
+					validEnd = actual == model.Launched
 				}
 				allowed := actual == from && validEnd
 				got := h.target(ref)
-				hasRightCode := got.Code == to.Code() || to == saltpeter.Failed
-				hasEnded := got.State == to && got.Presumed == (to == saltpeter.Lost) && hasRightCode
+				hasRightCode := got.Code == to.Code() || to == model.Failed
+				hasEnded := got.State == to && got.Presumed == (to == model.Lost) && hasRightCode
 				if (got.State != actual) != allowed || (allowed && !hasEnded) {
 					t.Fatalf("target in %s, ended as %s from %s: got %+v, want only valid transitions applied",
 						actual, to, from, got)
@@ -319,31 +319,31 @@ func TestRunsWithoutTargets(t *testing.T) {
 	tests := []struct {
 		name   string
 		endRun func(h *harness, num uint64)
-		state  saltpeter.RunState
+		state  model.RunState
 		text   string
 	}{
 		{"nothing matched", func(h *harness, num uint64) {
-			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets})
-		}, saltpeter.RunNoTargets, "no machine matched"},
+			h.applyAsLeader(&EndRun{Run: num, State: model.RunNoTargets})
+		}, model.RunNoTargets, "no machine matched"},
 		{"an empty list", func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) },
-			saltpeter.RunNoTargets, "no machine matched"},
+			model.RunNoTargets, "no machine matched"},
 		{"an error", func(h *harness, num uint64) {
-			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "why"})
-		}, saltpeter.RunLaunchFailed, "why"},
+			h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed, Text: "why"})
+		}, model.RunLaunchFailed, "why"},
 		{"maintenance", func(h *harness, num uint64) {
 			h.applyAsLeader(&SetTargets{Run: num, Last: true, Machines: []string{"m"}})
-		}, saltpeter.RunNoTargets, "every machine that matched is under maintenance"},
-		{"a kill", func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
-		{"another state", func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) },
-			saltpeter.RunClaimed, ""},
+		}, model.RunNoTargets, "every machine that matched is under maintenance"},
+		{"a kill", func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, model.RunKilled, ""},
+		{"another state", func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: model.RunOK}) },
+			model.RunClaimed, ""},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
 			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Machines: []string{"half"}})
@@ -351,19 +351,19 @@ func TestRunsWithoutTargets(t *testing.T) {
 			if r := h.run(num); r.State != test.state || r.Text != test.text {
 				t.Fatalf("run has the wrong state or text: %+v", r)
 			}
-			if got := h.jobStatus("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
+			if got := h.jobStatus("j").Active; got != boolToInt(test.state == model.RunClaimed) {
 				t.Fatalf("got %d active runs, want 1 if the run is still claimed, else 0", got)
 			}
 
 			eventCount := 0
 			for _, e := range h.events() {
-				eventCount += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
+				eventCount += boolToInt(e.Type == model.EventNoTargets && e.Text == test.text)
 			}
-			if eventCount != boolToInt(test.state == saltpeter.RunNoTargets) {
+			if eventCount != boolToInt(test.state == model.RunNoTargets) {
 				t.Fatalf("got %d no-targets events, want 1 for a no-targets run, else 0", eventCount)
 			}
 			if test.state.Final() {
-				h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "later"})
+				h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed, Text: "later"})
 				if r := h.run(num); r.State != test.state || h.store.state.mutableRun(num).draft != nil {
 					t.Fatalf("run = %+v, want its final state unchanged and no draft", r)
 				}
@@ -374,33 +374,33 @@ func TestRunsWithoutTargets(t *testing.T) {
 
 func TestKillSomeMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.requestGrant(launch, 0, 1)
-	mustReject(t, h.apply(&Kill{Run: r.Num, Machines: []string{"a", "x"}}), saltpeter.CodeNotFound)
-	mustReject(t, h.apply(&Kill{Run: 99}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&Kill{Run: r.Num, Machines: []string{"a", "x"}}), model.CodeNotFound)
+	mustReject(t, h.apply(&Kill{Run: 99}), model.CodeNotFound)
 	kill := &Kill{Run: r.Num, Machines: []string{"a", "b"}}
 	for range 2 {
 		if got := h.apply(kill); got != (KillResult{Ended: 1, Pending: 1}) {
 			t.Fatalf("Kill = %+v, want 1 ended and 1 pending", got)
 		}
 	}
-	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning ||
+	if got := h.run(r.Num); got.KilledBy != "" || got.State != model.RunRunning ||
 		!h.requestGrant(launch, 2, 1).Granted {
 		t.Fatalf("run = %+v, want it still running and the third machine granted", got)
 	}
 
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.report(targetRef(launch, 2), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
+	if got := h.run(r.Num); got.State != model.RunFailed || got.Counts[model.OK] != 2 {
 		// a run counts as killed only if the whole run was killed
 		t.Fatalf("run = %+v, want it failed with 2 machines ok", got)
 	}
 
 	h.now++
-	mustReject(t, h.apply(kill), saltpeter.CodeConflict)
-	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(kill), model.CodeConflict)
+	mustReject(t, h.apply(&Kill{Run: r.Num}), model.CodeConflict)
 	if h.run(r.Num).KilledBy != "" {
 		t.Fatal("a finished run was killed")
 	}
@@ -409,12 +409,12 @@ func TestKillSomeMachines(t *testing.T) {
 // The command may succeed before the kill reaches it.
 func TestKilledRunCanStillSucceed(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.applyWith(Envelope{Millis: h.now}, &Kill{Run: r.Num})
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.KilledBy != "somebody" || got.KilledMillis != h.now {
+	if got := h.run(r.Num); got.State != model.RunOK || got.KilledBy != "somebody" || got.KilledMillis != h.now {
 		t.Fatalf("run = %+v, want it ok with the kill recorded", got)
 	}
 }
@@ -422,7 +422,7 @@ func TestKilledRunCanStillSucceed(t *testing.T) {
 // A late result updates the job's newest success and newest failure, which are the runs that retention keeps longest.
 func TestLateResultUpdatesLastSuccessAndFailure(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	good := h.runToEnd("j", 0)
 	h.now += 1000
 	lost, launch := h.launchRun("j", h.now/1000, "m")

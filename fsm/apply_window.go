@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/unicode15"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/unicode15"
 )
 
 // A window is a period in which starts are skipped. It is either maintenance or a job's pause. Its scope says what it
@@ -16,19 +16,19 @@ import (
 // apply starts the maintenance window or pause now.
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
-	pausesNonJob := w.Pause && w.Scope != saltpeter.ScopeJob
+	pausesNonJob := w.Pause && w.Scope != model.ScopeJob
 	if !hasValidScope(&w) || pausesNonJob {
-		return newRefusal(saltpeter.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
+		return newRefusal(model.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
 	}
 	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
 		return refusal
 	}
 	if w.UntilMillis != 0 && w.UntilMillis <= a.env.Millis {
-		return newRefusal(saltpeter.CodeInvalid, "the window would end before it begins")
+		return newRefusal(model.CodeInvalid, "the window would end before it begins")
 	}
 	if w.Pause {
 		if j, ok := a.s.jobs.Get(w.Name); !ok || !j.Active {
-			return newRefusal(saltpeter.CodeNotFound, "job %q not found", w.Name)
+			return newRefusal(model.CodeNotFound, "job %q not found", w.Name)
 		}
 	}
 	if refusal := a.checkWindowLimit(w); refusal != nil {
@@ -41,7 +41,7 @@ func (c *SetWindow) apply(a *applier) any {
 
 // storeUserWindow stores a user's maintenance window or pause, and returns the stored version. If the new window
 // replaces an equivalent one, the old start time is kept. The method emits an event if anything has changed.
-func (a *applier) storeUserWindow(w saltpeter.Window) saltpeter.Window {
+func (a *applier) storeUserWindow(w model.Window) model.Window {
 	// Overwrite the fields that the user doesn't get to choose.
 	w.File = false
 	w.OffMillis = 0 // not canceled
@@ -51,7 +51,7 @@ func (a *applier) storeUserWindow(w saltpeter.Window) saltpeter.Window {
 
 	stored, changed := a.s.setWindow(w)
 	if changed {
-		a.emitWindowEvent(saltpeter.EventWindowSet, stored)
+		a.emitWindowEvent(model.EventWindowSet, stored)
 	}
 	return stored
 }
@@ -61,7 +61,7 @@ func (a *applier) windowOwner() string {
 	if !a.s.windowsHaveOwners() {
 		return ""
 	}
-	return saltpeter.Actor{Name: a.env.Actor, KeyPrefix: a.env.KeyPrefix}.Owner()
+	return model.Actor{Name: a.env.Actor, KeyPrefix: a.env.KeyPrefix}.Owner()
 }
 
 // These limits keep it cheap to check a start against the maintenance windows.
@@ -79,7 +79,7 @@ func (c *SetWindows) apply(a *applier) any {
 		return refusal
 	}
 
-	result := SetWindowsResult{Windows: make([]saltpeter.Window, len(c.Windows))}
+	result := SetWindowsResult{Windows: make([]model.Window, len(c.Windows))}
 	for i, w := range c.Windows {
 		// A window starts now, unless it is planned for a time that is still in the future.
 		w.Planned = w.Planned && w.FromMillis > a.env.Millis
@@ -92,23 +92,23 @@ func (c *SetWindows) apply(a *applier) any {
 }
 
 // validateWindows returns the reason to reject a SetWindows command with these windows, or nil if all can be set.
-func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
+func (a *applier) validateWindows(list []model.Window) *Refusal {
 	if len(list) > maxWindowsPerCommand {
-		return newRefusal(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
+		return newRefusal(model.CodeTooLarge, "%d maintenances at once are too many", len(list)).
 			withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
 	}
 
 	for i := range list {
 		w := &list[i]
-		lacksWildcard := w.Pattern && !saltpeter.IsPattern(w.Name)
+		lacksWildcard := w.Pattern && !model.IsPattern(w.Name)
 		if !hasValidScope(w) || w.Pause || lacksWildcard {
-			return newRefusal(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
+			return newRefusal(model.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
 		}
 		if refusal := a.checkWindowAccess(w); refusal != nil {
 			return refusal
 		}
 		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
-			return newRefusal(saltpeter.CodeInvalid, "the maintenance would end before it begins")
+			return newRefusal(model.CodeInvalid, "the maintenance would end before it begins")
 		}
 	}
 
@@ -120,10 +120,10 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 
 // checkPatternWindowLimit enforces the limit on maintenance windows that use wildcards. It returns a refusal if adding
 // the given windows would exceed the limit.
-func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
-	isOpen := func(w *saltpeter.Window) bool { return w.IsOpen(a.env.Millis) }
+func (a *applier) checkPatternWindowLimit(list []model.Window) *Refusal {
+	isOpen := func(w *model.Window) bool { return w.IsOpen(a.env.Millis) }
 	owner := a.windowOwner()
-	isOwnAndOpen := func(w *saltpeter.Window) bool { return isOpen(w) && mayReplace(owner, w) }
+	isOwnAndOpen := func(w *model.Window) bool { return isOpen(w) && mayReplace(owner, w) }
 
 	// A pattern for which the caller already has an open window doesn't count as new.
 	newPatterns := 0
@@ -141,7 +141,7 @@ func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
 	}
 
 	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
-		return newRefusal(saltpeter.CodeConflict,
+		return newRefusal(model.CodeConflict,
 			"%d maintenances with wildcards are on or planned (limit %d)", existingPatterns, maxPatternWindows).
 			withHint("end some: spctl maintenance off; or name machines without wildcards")
 	}
@@ -150,11 +150,11 @@ func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
 
 // hasValidScope reports whether the maintenance window w has a known scope and a fitting name. The name must be empty
 // for ScopeAll, and set for every other scope.
-func hasValidScope(w *saltpeter.Window) bool {
-	if _, isKnown := saltpeter.ParseScope(w.Scope.String()); !isKnown {
+func hasValidScope(w *model.Window) bool {
+	if _, isKnown := model.ParseScope(w.Scope.String()); !isKnown {
 		return false
 	}
-	if w.Scope == saltpeter.ScopeAll {
+	if w.Scope == model.ScopeAll {
 		return w.Name == ""
 	}
 	return w.Name != ""
@@ -218,12 +218,12 @@ func (c *LiftWindow) apply(a *applier) any {
 	}
 
 	now, caller := a.env.Millis, a.windowOwner()
-	selected := a.s.selectWindowsToEnd(saltpeter.WindowFilter(*c), caller, now)
+	selected := a.s.selectWindowsToEnd(model.WindowFilter(*c), caller, now)
 	result := LiftWindowResult{Count: len(selected)}
-	var events []saltpeter.Window // one for each owner who loses a window
+	var events []model.Window // one for each owner who loses a window
 	for _, w := range selected {
 		ended := canceledWindow(w, now)
-		event := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause, Actor: a.env.Actor}
+		event := model.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause, Actor: a.env.Actor}
 		if a.s.windowsHaveOwners() {
 			result.Ended = append(result.Ended, *ended)
 		}
@@ -238,7 +238,7 @@ func (c *LiftWindow) apply(a *applier) any {
 		}
 	}
 	for _, event := range slices.All(events) {
-		a.emitWindowEvent(saltpeter.EventWindowLifted, event)
+		a.emitWindowEvent(model.EventWindowLifted, event)
 	}
 
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
@@ -257,8 +257,8 @@ func (c *LiftWindow) apply(a *applier) any {
 
 // emitWindowEvent emits an event about a maintenance window or pause. eventType says whether the window was set or
 // ended, and w.Actor says by whom.
-func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
-	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
+func (a *applier) emitWindowEvent(eventType model.EventType, w model.Window) {
+	event := model.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
 	if a.s.rulesActive(recordsWindowInEvent) {
 		event.Window = &w
 	}
@@ -266,7 +266,7 @@ func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Win
 }
 
 // describeWindow describes a maintenance window or pause for users, such as `pause of job "backup" by alice`.
-func describeWindow(w *saltpeter.Window) string {
+func describeWindow(w *model.Window) string {
 	kind := "maintenance"
 	if w.Pause {
 		kind = "pause"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // A backup holds the commands' output, if requested, followed by a snapshot of the replicated state. The output is
@@ -160,7 +160,7 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 // node must support that code, because an older node would halt during the restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
 	const nowMillis = 0 // the settings and the time affect only preview.Deletes
-	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), nowMillis)
+	preview, err := PreviewBackup(chunks, model.DefaultSettings(), nowMillis)
 	return preview.Used, err
 }
 
@@ -178,7 +178,7 @@ type BackupPreview struct {
 
 // PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings
 // holds the settings from the nodes' configuration files.
-func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, nowMillis int64) (BackupPreview, error) {
+func PreviewBackup(chunks [][]byte, fileSettings model.Settings, nowMillis int64) (BackupPreview, error) {
 	packing := defaultRunPackingConfig(nil) // without a spill file, the runs stay in memory
 	ignoreProgress := func() {}
 	s, err := readBackupState(chunks, packing, ignoreProgress)

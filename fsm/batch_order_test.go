@@ -4,14 +4,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newDiskHarness configures three jobs that use a resource with one slot per machine. edit changes the job "j".
-func newDiskHarness(t *testing.T, edit func(*saltpeter.Job)) *harness {
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"disk": {Most: 1, Each: true}}
-	jobs := []*saltpeter.Job{testJob("holder"), notifyingJob("j", 0, "ops"), testJob("other")}
+func newDiskHarness(t *testing.T, edit func(*model.Job)) *harness {
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"disk": {Most: 1, Each: true}}
+	jobs := []*model.Job{testJob("holder"), notifyingJob("j", 0, "ops"), testJob("other")}
 	for _, j := range jobs {
 		j.Uses = []string{"disk"}
 	}
@@ -19,12 +19,12 @@ func newDiskHarness(t *testing.T, edit func(*saltpeter.Job)) *harness {
 	return newConfiguredHarness(t, settings, jobs...)
 }
 
-func inBatchesOf(size int) func(*saltpeter.Job) {
-	return func(j *saltpeter.Job) { j.Batch.Size = size }
+func inBatchesOf(size int) func(*model.Job) {
+	return func(j *model.Job) { j.Batch.Size = size }
 }
 
 // assertNextLaunch launches a run's next batch, checks its machines, and checks that FindsPlace has predicted it.
-func (h *harness) assertNextLaunch(run uint64, want ...string) *saltpeter.Launch {
+func (h *harness) assertNextLaunch(run uint64, want ...string) *model.Launch {
 	h.t.Helper()
 	findsPlace := h.store.View().FindsPlace(run)
 	launch := h.launchNext(run)
@@ -65,7 +65,7 @@ func TestOnlyBatchesOfNamedMachinesWaitForBusyMachine(t *testing.T) {
 }
 
 func TestRetryWaitsForItsFailedMachine(t *testing.T) {
-	h := newDiskHarness(t, func(j *saltpeter.Job) {
+	h := newDiskHarness(t, func(j *model.Job) {
 		j.Batch.Size = 1
 		j.StopAfter.Machines = 1
 		j.Retry.Times = 1
@@ -83,9 +83,9 @@ func TestRetryWaitsForItsFailedMachine(t *testing.T) {
 }
 
 func TestRepeatedRolloutWaitsForItsUnfinishedMachine(t *testing.T) {
-	h := newDiskHarness(t, func(j *saltpeter.Job) {
+	h := newDiskHarness(t, func(j *model.Job) {
 		j.Batch.Size = 1
-		j.Reboot = &saltpeter.Reboot{Command: "reboot"}
+		j.Reboot = &model.Reboot{Command: "reboot"}
 	})
 	h.store.state.mutableJob("j").UnfinishedReboots = []string{"m2"}
 	holder := h.launchManually("holder", nil, "m2")
@@ -137,7 +137,7 @@ func TestRunStopsWaitingForMachineThatWillNotStart(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newDiskHarness(t, func(j *saltpeter.Job) {
+			h := newDiskHarness(t, func(j *model.Job) {
 				j.Batch.Size = 1
 				j.StopAfter.Machines = 1
 			})

@@ -12,16 +12,17 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/spill"
+
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // newBenchHarness returns a harness with the given number of jobs, named job-00000, job-00001 and so on. Its store uses
 // a temporary directory.
-func newBenchHarness(b *testing.B, jobs int, settings saltpeter.Settings) *harness {
+func newBenchHarness(b *testing.B, jobs int, settings model.Settings) *harness {
 	b.Helper()
 	h := &harness{t: b, term: 1, now: t0 * 1000}
 	h.store = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
@@ -31,7 +32,7 @@ func newBenchHarness(b *testing.B, jobs int, settings saltpeter.Settings) *harne
 			b.Error(err)
 		}
 	})
-	list := make([]*saltpeter.Job, jobs)
+	list := make([]*model.Job, jobs)
 	for i := range list {
 		list[i] = testJob(fmt.Sprintf("job-%05d", i))
 		list[i].AllowOverlap = true
@@ -70,16 +71,16 @@ func (h *harness) applyEntry(data []byte) {
 }
 
 // startAll grants and starts every target of a launch.
-func (h *harness) startAll(launch *saltpeter.Launch) {
+func (h *harness) startAll(launch *model.Launch) {
 	h.t.Helper()
 	for i := range launch.Targets {
 		h.applyEntry(h.encodeEntry(&StartTarget{Ask: newGrantRequest(launch, i, 1)},
 			&Report{
-				Reports: []saltpeter.Report{
+				Reports: []model.Report{
 					{
 						Ref:     targetRef(launch, i),
-						Nonce:   saltpeter.Nonce{1},
-						Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+						Nonce:   model.Nonce{1},
+						Updates: []model.Update{{Kind: model.UpdateStarted}},
 					},
 				},
 			}))
@@ -91,7 +92,7 @@ func (h *harness) startAll(launch *saltpeter.Launch) {
 func BenchmarkApplyReport(b *testing.B) {
 	for _, n := range []int{256, 1024} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			h := newBenchHarness(b, 1, saltpeter.DefaultSettings())
+			h := newBenchHarness(b, 1, model.DefaultSettings())
 			_, launch := h.launchRun("job-00000", t0+1, machineNames(10_000)...)
 			h.startAll(launch)
 			data := bytes.Repeat([]byte("x"), 200)
@@ -105,8 +106,8 @@ func BenchmarkApplyReport(b *testing.B) {
 				}
 				c := &Report{}
 				for i := next; i < next+n; i++ {
-					c.Reports = append(c.Reports, saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1},
-						Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}})
+					c.Reports = append(c.Reports, model.Report{Ref: targetRef(launch, i), Nonce: model.Nonce{1},
+						Updates: []model.Update{{Kind: model.UpdateOutput, Seq: seq, Data: data}}})
 				}
 				next += n
 				encoded := h.encodeEntry(c)
@@ -122,10 +123,10 @@ func BenchmarkApplyReport(b *testing.B) {
 // BenchmarkClaimTicks claims one tick of each of 10,000 jobs in one command.
 func BenchmarkClaimTicks(b *testing.B) {
 	const jobs = 10_000
-	h := newBenchHarness(b, jobs, saltpeter.DefaultSettings())
-	var claims []saltpeter.Claim
-	h.store.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		claims = append(claims, saltpeter.Claim{Job: status.Job.Name, Digest: status.Digest, Cause: "tick"})
+	h := newBenchHarness(b, jobs, model.DefaultSettings())
+	var claims []model.Claim
+	h.store.View().Jobs("", func(status model.JobStatus) bool {
+		claims = append(claims, model.Claim{Job: status.Job.Name, Digest: status.Digest, Cause: "tick"})
 		return true
 	})
 	b.ResetTimer()
@@ -149,10 +150,10 @@ func BenchmarkPausedJobs(b *testing.B) {
 	const jobs = 10_000
 	for _, paused := range []int{0, jobs} {
 		b.Run(fmt.Sprintf("paused=%d", paused), func(b *testing.B) {
-			h := newBenchHarness(b, jobs, saltpeter.DefaultSettings())
+			h := newBenchHarness(b, jobs, model.DefaultSettings())
 			pause := func(i int) []byte {
 				return h.encodeEntry(&SetWindow{
-					Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true},
+					Window: model.Window{Scope: model.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true},
 				})
 			}
 			for i := range paused {
@@ -163,10 +164,10 @@ func BenchmarkPausedJobs(b *testing.B) {
 				h.now += 1000
 				pauseEntry := pause(jobs / 2)
 				pauseTime += timeCall(func() { h.applyEntry(pauseEntry) })
-				v, claims := h.store.View(), make([]saltpeter.Claim, 0, jobs)
+				v, claims := h.store.View(), make([]model.Claim, 0, jobs)
 				listTime += timeCall(func() {
-					v.Jobs("", func(status saltpeter.JobStatus) bool {
-						claims = append(claims, saltpeter.Claim{
+					v.Jobs("", func(status model.JobStatus) bool {
+						claims = append(claims, model.Claim{
 							Job: status.Job.Name, Digest: status.Digest, Tick: h.now / 1000,
 						})
 						return true
@@ -175,7 +176,7 @@ func BenchmarkPausedJobs(b *testing.B) {
 				claimEntry := h.encodeEntry(&ClaimRuns{Claims: claims})
 				claimTime += timeCall(func() { h.applyEntry(claimEntry) })
 				h.applyEntry(h.encodeEntry(&LiftWindow{
-					Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true,
+					Scope: model.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true,
 				}))
 			}
 			b.ReportMetric(float64(pauseTime.Microseconds())/float64(b.N), "µs/pause")
@@ -188,12 +189,12 @@ func BenchmarkPausedJobs(b *testing.B) {
 // BenchmarkViewThenWrite measures the cost of copy-on-write. It takes a view, and then changes one target of a run on
 // 10,000 machines.
 func BenchmarkViewThenWrite(b *testing.B) {
-	h := newBenchHarness(b, 1, saltpeter.DefaultSettings())
+	h := newBenchHarness(b, 1, model.DefaultSettings())
 	_, launch := h.launchRun("job-00000", t0+1, machineNames(10_000)...)
 	h.startAll(launch)
 	encoded := h.encodeEntry(&Report{
-		Reports: []saltpeter.Report{{Ref: targetRef(launch, 5000), Nonce: saltpeter.Nonce{1},
-			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateRemark, Text: "x"}}}},
+		Reports: []model.Report{{Ref: targetRef(launch, 5000), Nonce: model.Nonce{1},
+			Updates: []model.Update{{Kind: model.UpdateRemark, Text: "x"}}}},
 	})
 	b.ReportAllocs()
 	for b.Loop() {
@@ -227,12 +228,12 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
 		for i := range launch.Targets {
 			(&StartTarget{Ask: newGrantRequest(launch, i, 1)}).apply(a)
-			rep := saltpeter.Report{
+			rep := model.Report{
 				Ref:     targetRef(launch, i),
-				Nonce:   saltpeter.Nonce{1},
-				Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}},
+				Nonce:   model.Nonce{1},
+				Updates: []model.Update{{Kind: model.UpdateResult, Seq: 1}},
 			}
-			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
+			(&Report{Reports: []model.Report{rep}}).apply(a)
 		}
 		a.settleChangedJobs()
 		a.changed = Change{}
@@ -271,7 +272,7 @@ var historyShapes = []struct {
 func BenchmarkMillionTargets(b *testing.B) {
 	for _, shape := range historyShapes {
 		b.Run(shape.name, func(b *testing.B) {
-			h := newBenchHarness(b, shape.jobs, saltpeter.DefaultSettings())
+			h := newBenchHarness(b, shape.jobs, model.DefaultSettings())
 			addFinishedRuns(h, shape.runs, shape.targets)
 			debug.FreeOSMemory()
 			heap, rss := heapMiB(), residentMiB()
@@ -307,7 +308,7 @@ func BenchmarkMillionTargets(b *testing.B) {
 func BenchmarkRestoreMillionTargets(b *testing.B) {
 	for _, shape := range historyShapes {
 		b.Run(shape.name, func(b *testing.B) {
-			h := newBenchHarness(b, shape.jobs, saltpeter.DefaultSettings())
+			h := newBenchHarness(b, shape.jobs, model.DefaultSettings())
 			addFinishedRuns(h, shape.runs, shape.targets)
 			parts := backupParts(b, h.store, false)
 			a := &applier{s: h.store.state, env: &Envelope{Millis: h.now}, term: 1, effects: noEffects{}}
@@ -390,7 +391,7 @@ func residentMiB() float64 {
 func BenchmarkRetain(b *testing.B) {
 	for _, kept := range []int{10_000, 100_000, 400_000} {
 		b.Run(fmt.Sprintf("kept=%d", kept), func(b *testing.B) {
-			settings := saltpeter.DefaultSettings()
+			settings := model.DefaultSettings()
 			settings.HistoryTargets, settings.HistoryRuns = kept, 1<<30
 			h := newBenchHarness(b, 1000, settings)
 			addFinishedRuns(h, kept, 1)
@@ -418,7 +419,7 @@ func BenchmarkRetain(b *testing.B) {
 // BenchmarkRetainNothing measures a retention round that can delete nothing. Every job exceeds history_runs, but all
 // runs are too young. The state also holds a day's idempotency keys, at 6 manual runs per second.
 func BenchmarkRetainNothing(b *testing.B) {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.HistoryRuns = 1
 	h := newBenchHarness(b, 1000, settings)
 	addFinishedRuns(h, 100_000, 1)

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // The history can hold millions of finished runs, which is too many to keep in memory. Runs with neighboring numbers
@@ -79,8 +79,8 @@ func runFilterFlags(r *run) uint8 {
 	return flags
 }
 
-func (ref encodedRunRef) state() saltpeter.RunState {
-	return saltpeter.RunState(ref.flags & rowStateMask)
+func (ref encodedRunRef) state() model.RunState {
+	return model.RunState(ref.flags & rowStateMask)
 }
 
 // valueRange is the smallest inclusive range that contains all added values.

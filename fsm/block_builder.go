@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/fsm/internal/column"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // A runBlock stores finished runs on disk, one encoded row per run (see block.go). Blocks are immutable, so adding runs

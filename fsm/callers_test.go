@@ -6,13 +6,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // putToken creates an operator's token named "ann".
-func (h *harness) putToken(hash saltpeter.Digest) {
+func (h *harness) putToken(hash model.Digest) {
 	h.t.Helper()
-	mustAccept(h.t, h.apply(&PutToken{Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleOperator, Hash: hash}}))
+	mustAccept(h.t, h.apply(&PutToken{Token: model.Token{Name: "ann", Role: model.RoleOperator, Hash: hash}}))
 }
 
 // startAs applies a start in the name of caller, and returns the run's ID.
@@ -25,15 +25,15 @@ func (h *harness) startAs(caller Envelope, start *StartRun) string {
 }
 
 func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
-	earlierHash, hash := saltpeter.Digest{1}, saltpeter.Digest{2}
+	earlierHash, hash := model.Digest{1}, model.Digest{2}
 	tests := []struct {
 		name             string
 		planned, revoked Command // the rules at each time
 		wantOthers       string
 	}{
-		{"Rules5", &Rules5{}, &Rules5{}, saltpeter.StartCanceled},
-		{"planned before Rules6", &Rules5{}, NewestRules(), saltpeter.StartPlanned},
-		{"newest rules", NewestRules(), NewestRules(), saltpeter.StartPlanned},
+		{"Rules5", &Rules5{}, &Rules5{}, model.StartCanceled},
+		{"planned before Rules6", &Rules5{}, NewestRules(), model.StartPlanned},
+		{"newest rules", NewestRules(), NewestRules(), model.StartPlanned},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -52,7 +52,7 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 			mustAccept(t, h.apply(&RevokeToken{Hash: hash}))
 
 			for id, want := range map[string]string{
-				byEarlierToken: test.wantOthers, byLogin: test.wantOthers, byToken: saltpeter.StartCanceled,
+				byEarlierToken: test.wantOthers, byLogin: test.wantOthers, byToken: model.StartCanceled,
 			} {
 				if p, _ := h.store.View().PlannedStart(id); p.State != want {
 					t.Errorf("the start with key %q is %s, want %s", p.Request.Key, p.State, want)
@@ -63,7 +63,7 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 }
 
 func TestRevokingTokenIgnoresOriginOfNewStarts(t *testing.T) {
-	hash := saltpeter.Digest{1}
+	hash := model.Digest{1}
 	h := newPlanningHarness(t)
 	h.putToken(hash)
 	byToken := h.startAs(Envelope{Actor: "ann", Origin: "unix socket", TokenHash: hash}, planCommand("a", plannedAt))
@@ -71,8 +71,8 @@ func TestRevokingTokenIgnoresOriginOfNewStarts(t *testing.T) {
 
 	mustAccept(t, h.apply(&RevokeToken{Hash: hash}))
 
-	h.assertDropped(byToken, saltpeter.StartCanceled, "the token ann was revoked", "ops")
-	if p, _ := h.store.View().PlannedStart(withoutToken); p.State != saltpeter.StartPlanned {
+	h.assertDropped(byToken, model.StartCanceled, "the token ann was revoked", "ops")
+	if p, _ := h.store.View().PlannedStart(withoutToken); p.State != model.StartPlanned {
 		t.Errorf("the start that no token planned is %s, want it planned", p.State)
 	}
 }
@@ -106,9 +106,9 @@ func forImmediateAndPlannedStarts(
 			h := newPlanningHarnessWithRules(t, rules)
 			overlapping := plannedJob()
 			overlapping.AllowOverlap = true
-			h.configure(saltpeter.DefaultSettings(), overlapping)
+			h.configure(model.DefaultSettings(), overlapping)
 			test(t, h, func(note string) *StartRun {
-				return &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "deploy-1", At: at, Note: note}}
+				return &StartRun{Request: model.StartRequest{Job: "j", Key: "deploy-1", At: at, Note: note}}
 			})
 		})
 	}
@@ -117,7 +117,7 @@ func forImmediateAndPlannedStarts(
 func (h *harness) assertKeyMismatch(caller Envelope, start *StartRun) {
 	h.t.Helper()
 	caller.Millis = h.now
-	mustReject(h.t, h.applyWith(caller, start), saltpeter.CodeMismatch)
+	mustReject(h.t, h.applyWith(caller, start), model.CodeMismatch)
 }
 
 func TestEachCallerHasItsOwnIdempotencyKeys(t *testing.T) {
@@ -176,24 +176,24 @@ func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
 			h := newPlanningHarnessWithRules(t, &Rules5{})
 			other := testJob("other")
 			other.Group = "other"
-			h.configure(saltpeter.DefaultSettings(), plannedJob(), other)
+			h.configure(model.DefaultSettings(), plannedJob(), other)
 			machines := slices.Repeat([]string{"m"}, test.machines)
 			for i := range test.starts {
-				h.store.state.planned.put(&plannedStart{PlannedStart: saltpeter.PlannedStart{
-					ID: fmt.Sprint("j_", i), Group: "g", State: saltpeter.StartCanceled, EndedMillis: h.now,
-					Request: saltpeter.StartRequest{Job: "j", Machines: machines},
+				h.store.state.planned.put(&plannedStart{PlannedStart: model.PlannedStart{
+					ID: fmt.Sprint("j_", i), Group: "g", State: model.StartCanceled, EndedMillis: h.now,
+					Request: model.StartRequest{Job: "j", Machines: machines},
 				}})
 			}
 			plan := func(job string) any {
-				request := saltpeter.StartRequest{Job: job, Key: job, At: plannedAt, Machines: []string{"m"}}
+				request := model.StartRequest{Job: job, Key: job, At: plannedAt, Machines: []string{"m"}}
 				return h.apply(&StartRun{Request: request})
 			}
-			mustReject(t, plan("other"), saltpeter.CodeTooMany)
+			mustReject(t, plan("other"), model.CodeTooMany)
 
 			h.apply(NewestRules())
 
 			mustAccept(t, plan("other"))
-			mustReject(t, plan("j"), saltpeter.CodeTooMany)
+			mustReject(t, plan("j"), model.CodeTooMany)
 			h.store.state.planned.remove("j_0")
 			mustAccept(t, plan("j"))
 		})

@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter/internal/entry"
+
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 func TestReadSnapshotRejectsNewerVersion(t *testing.T) {

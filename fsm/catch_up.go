@@ -4,7 +4,7 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A machine that is unreachable at the scheduled time misses the job. With the catch_up setting, the job runs there
@@ -98,7 +98,7 @@ func (c *CatchUp) apply(a *applier) any {
 		s.awaited.Set(m)
 		r.Machines = append(r.Machines, m.Machine)
 	}
-	r.Cause = saltpeter.CauseCatchUp
+	r.Cause = model.CauseCatchUp
 	r.Parent = j.CatchUp.RunID
 	r.Actor = a.env.Actor
 	r.Origin = a.env.Origin
@@ -114,7 +114,7 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 		return nil
 	}
 	def := s.definitionByDigest(j.Digest).job
-	isPostponed := s.findObstacles(j, saltpeter.CauseCatchUp, activeAt(nowMillis)) != obstacles{}
+	isPostponed := s.findObstacles(j, model.CauseCatchUp, activeAt(nowMillis)) != obstacles{}
 	if isPostponed || s.isCatchUpBlockedByActiveRun(j, def) {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 
 // isCatchUpBlockedByActiveRun reports whether the job must wait for an active run before it starts a catch-up run. A
 // catch-up run is a late run on machines that were unreachable at the scheduled time.
-func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) bool {
+func (s *state) isCatchUpBlockedByActiveRun(j *job, def *model.Job) bool {
 	// With batch_size, a second run would put too many machines to work at once. With a queue, a second run would wait
 	// for the active run or kill it.
 	if def.Batch.Size > 0 || def.Queue != "" {
@@ -140,7 +140,7 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) bool {
 	hasBlockingRun := false
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		isForAllMachines := len(r.Machines) == 0
-		hasBlockingRun = !r.State.Final() && (r.Cause == saltpeter.CauseCatchUp || isForAllMachines)
+		hasBlockingRun = !r.State.Final() && (r.Cause == model.CauseCatchUp || isForAllMachines)
 		return !hasBlockingRun // stop at the first one
 	})
 	return hasBlockingRun || j.ActiveRuns >= s.activeRunLimit(j)
@@ -179,7 +179,7 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	switch {
 	case r.KilledBy != "":
 		s.endCatchUp(j, r.describeKill())
-	case r.Cause == saltpeter.CauseCatchUp:
+	case r.Cause == model.CauseCatchUp:
 		s.recordCatchUpResults(j, r)
 	case s.reachedFailureLimit(r):
 		s.endCatchUp(j, failureLimitText)
@@ -202,12 +202,12 @@ func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 		Total:   total,
 		EndText: s.reasonNotToCatchUp(r),
 	}
-	if r.Counts[saltpeter.Unreachable] == 0 || j.CatchUp.EndText != "" {
+	if r.Counts[model.Unreachable] == 0 || j.CatchUp.EndText != "" {
 		return
 	}
 
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.State == saltpeter.Unreachable {
+		if t := r.targetAt(i); t.State == model.Unreachable {
 			s.awaited.Set(machineAwaitingCatchUp{Job: j.Name, Machine: t.machineName()})
 		}
 	}
@@ -247,7 +247,7 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 // that tried those machines again. If too many machines have failed, the job stops waiting for the rest.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	// Stop waiting for machines that the job no longer matches.
-	noneMatched := r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled
+	noneMatched := r.numTargets() == 0 && r.State == model.RunNoTargets && r.EndReason != model.ReasonCanceled
 	if noneMatched {
 		for _, machine := range r.Machines {
 			s.removeCatchUpMachine(j.Name, machine)
@@ -258,8 +258,8 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	// the run was canceled.
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		staysOnList := t.State == saltpeter.Unreachable || t.State == saltpeter.InMaintenance ||
-			t.State == saltpeter.Overlapping || (t.State == saltpeter.NotStarted && r.wasCanceledWhileWaiting())
+		staysOnList := t.State == model.Unreachable || t.State == model.InMaintenance ||
+			t.State == model.Overlapping || (t.State == model.NotStarted && r.wasCanceledWhileWaiting())
 		if !staysOnList {
 			s.removeCatchUpMachine(j.Name, t.machineName())
 		}
@@ -285,7 +285,7 @@ func (s *state) reachedFailureLimit(r *run) bool {
 // wasStoppedByFailureLimit reports whether the run left out some machines because it reached the job's
 // stop_after_failures limit.
 func (s *state) wasStoppedByFailureLimit(r *run) bool {
-	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
+	return r.Counts[model.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
 
 // machinesAwaitingCatchUp returns the machines that missed a run of the job and are waiting to run it late. They are
@@ -400,7 +400,7 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	}
 	first := s.firstAttemptOf(r)
 	isScheduledRun := first.Num == j.CatchUp.Run
-	isCatchUpRun := first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID
+	isCatchUpRun := first.Cause == model.CauseCatchUp && first.Parent == j.CatchUp.RunID
 	return isScheduledRun || isCatchUpRun
 }
 

@@ -7,33 +7,33 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // catchUpHarness is a harness with a job "j" that ignores unreachable machines and catches up for an hour.
 type catchUpHarness struct {
 	*harness
-	job *saltpeter.Job
+	job *model.Job
 }
 
-func newCatchUpHarness(t *testing.T, change func(*saltpeter.Job)) *catchUpHarness {
+func newCatchUpHarness(t *testing.T, change func(*model.Job)) *catchUpHarness {
 	h := &catchUpHarness{newHarness(t), testJob("j")}
 	h.job.CatchUp = time.Hour
-	h.job.Unreachable = saltpeter.FullShare
+	h.job.Unreachable = model.FullShare
 	h.job.Notify = []string{"ops"}
 	h.edit(change)
 	return h
 }
 
-func (h *catchUpHarness) edit(change func(*saltpeter.Job)) {
+func (h *catchUpHarness) edit(change func(*model.Job)) {
 	if change != nil {
 		change(h.job)
 	}
-	h.configure(saltpeter.DefaultSettings(), h.job)
+	h.configure(model.DefaultSettings(), h.job)
 }
 
 // runScheduled runs the next tick to its end. Machine "up" exits with code, and the other machines are unreachable.
-func (h *catchUpHarness) runScheduled(code int, unreachable ...string) *saltpeter.Run {
+func (h *catchUpHarness) runScheduled(code int, unreachable ...string) *model.Run {
 	h.t.Helper()
 	h.now += 1000
 	num := h.claim("j", h.now/1000).Run
@@ -47,7 +47,7 @@ func (h *catchUpHarness) runScheduled(code int, unreachable ...string) *saltpete
 }
 
 // catchUp reports the machines as back, and returns the new run, or nil if none was created.
-func (h *catchUpHarness) catchUp(machines ...string) *saltpeter.Run {
+func (h *catchUpHarness) catchUp(machines ...string) *model.Run {
 	h.t.Helper()
 	last := h.store.state.LastRun
 	mustAccept(h.t, h.applyAsLeader(&CatchUp{Job: "j", Machines: machines}))
@@ -58,16 +58,16 @@ func (h *catchUpHarness) catchUp(machines ...string) *saltpeter.Run {
 }
 
 // finish runs r on its named machines, with one element of codes for each.
-func (h *catchUpHarness) finish(r *saltpeter.Run, codes ...int) *saltpeter.Run {
+func (h *catchUpHarness) finish(r *model.Run, codes ...int) *model.Run {
 	h.t.Helper()
 	h.endTargets(h.launchNext(h.resolveTo(r.Num, r.Machines...)), codes...)
 	return h.run(r.Num)
 }
 
-func (h *catchUpHarness) startOn(machines ...string) *saltpeter.Run {
+func (h *catchUpHarness) startOn(machines ...string) *model.Run {
 	h.t.Helper()
 	h.now += 1000
-	result := h.apply(&StartRun{Request: saltpeter.StartRequest{
+	result := h.apply(&StartRun{Request: model.StartRequest{
 		Job: "j", Key: formatRunID("j", h.now), Machines: machines,
 	}})
 	mustAccept(h.t, result)
@@ -93,7 +93,7 @@ func TestCatchUpRunsOnceOnMachinesThatAreBack(t *testing.T) {
 	}
 
 	r := h.catchUp("up", "a", "a", "stranger")
-	if r.Cause != saltpeter.CauseCatchUp || r.Parent != scheduled.ID || !slices.Equal(r.Machines, []string{"a"}) {
+	if r.Cause != model.CauseCatchUp || r.Parent != scheduled.ID || !slices.Equal(r.Machines, []string{"a"}) {
 		t.Fatalf("run = %+v, want a catch-up of %s on a alone", r, scheduled.ID)
 	}
 	if h.catchUp("a", "b") != nil {
@@ -141,7 +141,7 @@ func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
 		h.assertCandidates()
 	})
 	t.Run("retry", func(t *testing.T) {
-		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Unreachable, j.Retry = 0, saltpeter.Retry{Times: 1} })
+		h := newCatchUpHarness(t, func(j *model.Job) { j.Unreachable, j.Retry = 0, model.Retry{Times: 1} })
 		_, launch := h.launchRetry(h.runScheduled(0, "a", "b").Num)
 		h.assertCandidates()
 		h.endTargets(launch, 1, asUnreachable)
@@ -159,9 +159,9 @@ func TestCatchUpEndsWhenAnotherRunReachesMachine(t *testing.T) {
 
 func TestRetryWaitsForCatchUpAndSkipsItsMachines(t *testing.T) {
 	for _, allowOverlap := range []bool{false, true} {
-		h := newCatchUpHarness(t, func(j *saltpeter.Job) {
+		h := newCatchUpHarness(t, func(j *model.Job) {
 			j.Unreachable = 0
-			j.Retry = saltpeter.Retry{Times: 1}
+			j.Retry = model.Retry{Times: 1}
 			j.AllowOverlap = allowOverlap
 		})
 		scheduled := h.runScheduled(0, "a", "b")
@@ -179,7 +179,7 @@ func TestRetryWaitsForCatchUpAndSkipsItsMachines(t *testing.T) {
 }
 
 func TestRetryOfScheduledRunKeepsFailureOfCatchUp(t *testing.T) {
-	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+	h := newCatchUpHarness(t, func(j *model.Job) { j.Retry = model.Retry{Times: 1} })
 	scheduled := h.runScheduled(1, "a")
 	catchUp := h.finish(h.catchUp("a"), 1)
 	_, launch := h.launchRetry(scheduled.Num)
@@ -193,13 +193,13 @@ func TestRetryOfScheduledRunKeepsFailureOfCatchUp(t *testing.T) {
 
 func TestDependentJobStartsOnceDespiteFailedCatchUp(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
-	h.job.Retry = saltpeter.Retry{Times: 1}
+	h.job.Retry = model.Retry{Times: 1}
 	next := testJob("next")
 	next.After = "j"
-	h.configure(saltpeter.DefaultSettings(), h.job, next)
+	h.configure(model.DefaultSettings(), h.job, next)
 	scheduled := h.runScheduled(1, "a")
 	catchUp := h.finish(h.catchUp("a"), 1)
-	for _, failed := range []*saltpeter.Run{scheduled, catchUp} {
+	for _, failed := range []*model.Run{scheduled, catchUp} {
 		_, launch := h.launchRetry(failed.Num)
 		h.endTargets(launch, 0)
 		if starts := len(h.parentRunIDs("next")) + len(h.store.View().Skips("next")); starts != 1 {
@@ -210,11 +210,11 @@ func TestDependentJobStartsOnceDespiteFailedCatchUp(t *testing.T) {
 
 func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
 	for _, c := range []struct{ caughtUp, want []string }{{[]string{"a"}, []string{"b"}}, {[]string{"a", "b"}, nil}} {
-		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+		h := newCatchUpHarness(t, func(j *model.Job) { j.Retry = model.Retry{Times: 1} })
 		h.runScheduled(0, "a", "b")
 		h.finish(h.startOn("up"), 1) // keeps the job failing, so that no recovery cancels the retry
 		failed := h.catchUp("a", "b")
-		h.applyAsLeader(&EndRun{Run: failed.Num, State: saltpeter.RunLaunchFailed})
+		h.applyAsLeader(&EndRun{Run: failed.Num, State: model.RunLaunchFailed})
 		h.finish(h.catchUp(c.caughtUp...), make([]int, len(c.caughtUp))...)
 		next := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed.Num}}).(RetryRunsResult).Runs[0]
 		if (next != 0) != (c.want != nil) || (next != 0 && !slices.Equal(h.run(next).Machines, c.want)) {
@@ -225,12 +225,12 @@ func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
 
 func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 	failLaunch := func(h *catchUpHarness) {
-		h.applyAsLeader(&EndRun{Run: h.catchUp("a").Num, State: saltpeter.RunLaunchFailed})
+		h.applyAsLeader(&EndRun{Run: h.catchUp("a").Num, State: model.RunLaunchFailed})
 	}
 	failWrapper := func(h *catchUpHarness) {
 		launch := h.launchNext(h.resolveTo(h.catchUp("a").Num, "a"))
-		end := saltpeter.TargetEnd{Target: launch.Targets[0], From: saltpeter.Launched, State: saltpeter.NotStarted}
-		h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{end}})
+		end := model.TargetEnd{Target: launch.Targets[0], From: model.Launched, State: model.NotStarted}
+		h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []model.TargetEnd{end}})
 	}
 	cases := []struct {
 		name     string
@@ -242,9 +242,9 @@ func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			h := newCatchUpHarness(t, func(j *saltpeter.Job) {
+			h := newCatchUpHarness(t, func(j *model.Job) {
 				j.Unreachable = 0
-				j.Retry = saltpeter.Retry{Times: 1}
+				j.Retry = model.Retry{Times: 1}
 			})
 			h.runScheduled(0, "a", "b")
 			for _, fail := range c.catchUps {
@@ -275,11 +275,11 @@ func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 }
 
 func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
-	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
+	h := newCatchUpHarness(t, func(j *model.Job) { j.Retry = model.Retry{Times: 1} })
 	h.runScheduled(0, "a")
 	h.now += 1000
 	failed := h.claim("j", h.now/1000).Run
-	h.applyAsLeader(&EndRun{Run: failed, State: saltpeter.RunLaunchFailed})
+	h.applyAsLeader(&EndRun{Run: failed, State: model.RunLaunchFailed})
 	h.assertCandidates("a")
 	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}}).(RetryRunsResult).Runs[0]
 	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 0, asUnreachable)
@@ -289,9 +289,9 @@ func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
 }
 
 func TestCatchUpWaitsForRunsOfJobWithBatchesOrQueue(t *testing.T) {
-	for name, change := range map[string]func(*saltpeter.Job){
-		"batch_size": func(j *saltpeter.Job) { j.Batch.Size = 1 },
-		"replace":    func(j *saltpeter.Job) { j.Queue = saltpeter.QueueReplace },
+	for name, change := range map[string]func(*model.Job){
+		"batch_size": func(j *model.Job) { j.Batch.Size = 1 },
+		"replace":    func(j *model.Job) { j.Queue = model.QueueReplace },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newCatchUpHarness(t, change)
@@ -317,7 +317,7 @@ func TestKillEndsCatchUp(t *testing.T) {
 		r := h.runScheduled(0, "a")
 		mustAccept(t, h.apply(&Kill{Run: r.Num}))
 		h.assertCandidates()
-		if state := h.run(r.Num).State; state != saltpeter.RunOK {
+		if state := h.run(r.Num).State; state != model.RunOK {
 			t.Errorf("the finished run became %s, want ok", state)
 		}
 	})
@@ -338,28 +338,28 @@ func TestKillEndsCatchUp(t *testing.T) {
 func TestCatchUpEndText(t *testing.T) {
 	tests := []struct {
 		want string
-		end  func(h *catchUpHarness, r *saltpeter.Run)
+		end  func(h *catchUpHarness, r *model.Run)
 	}{
-		{"", func(*catchUpHarness, *saltpeter.Run) {}},
-		{" killed j_", func(h *catchUpHarness, r *saltpeter.Run) { h.apply(&Kill{Run: r.Num}) }},
-		{"2 machines did not start within 1h", func(h *catchUpHarness, _ *saltpeter.Run) { h.now += 3601_000 }},
-		{"a later scheduled run", func(h *catchUpHarness, _ *saltpeter.Run) { h.runScheduled(0) }},
-		{"covered all", func(h *catchUpHarness, _ *saltpeter.Run) {
+		{"", func(*catchUpHarness, *model.Run) {}},
+		{" killed j_", func(h *catchUpHarness, r *model.Run) { h.apply(&Kill{Run: r.Num}) }},
+		{"2 machines did not start within 1h", func(h *catchUpHarness, _ *model.Run) { h.now += 3601_000 }},
+		{"a later scheduled run", func(h *catchUpHarness, _ *model.Run) { h.runScheduled(0) }},
+		{"covered all", func(h *catchUpHarness, _ *model.Run) {
 			h.finish(h.catchUp("a", "b"), 0, 0)
 		}},
-		{"stop_after_failures", func(h *catchUpHarness, _ *saltpeter.Run) { h.finish(h.catchUp("a"), 1) }},
-		{"an edit removed catch_up", func(h *catchUpHarness, _ *saltpeter.Run) {
-			h.edit(func(j *saltpeter.Job) { j.CatchUp = 0 })
+		{"stop_after_failures", func(h *catchUpHarness, _ *model.Run) { h.finish(h.catchUp("a"), 1) }},
+		{"an edit removed catch_up", func(h *catchUpHarness, _ *model.Run) {
+			h.edit(func(j *model.Job) { j.CatchUp = 0 })
 		}},
-		{"the job was removed", func(h *catchUpHarness, _ *saltpeter.Run) {
-			h.configure(saltpeter.DefaultSettings(), testJob("other"))
+		{"the job was removed", func(h *catchUpHarness, _ *model.Run) {
+			h.configure(model.DefaultSettings(), testJob("other"))
 			h.edit(nil)
 			h.assertCandidates()
 		}},
-		{"restored", func(h *catchUpHarness, _ *saltpeter.Run) {
+		{"restored", func(h *catchUpHarness, _ *model.Run) {
 			h.restore("r", h.takeBackup(false))
 		}},
-		{"2 machines stayed unreachable", func(h *catchUpHarness, _ *saltpeter.Run) {
+		{"2 machines stayed unreachable", func(h *catchUpHarness, _ *model.Run) {
 			for range maxCatchUpTries {
 				h.finish(h.catchUp("a", "b"), asUnreachable, asUnreachable)
 			}
@@ -368,7 +368,7 @@ func TestCatchUpEndText(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.want, func(t *testing.T) {
-			h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, 1 })
+			h := newCatchUpHarness(t, func(j *model.Job) { j.Batch.Size, j.StopAfter.Machines = 5, 1 })
 			r := h.runScheduled(0, "a", "b")
 
 			test.end(h, r)
@@ -384,8 +384,8 @@ func TestCatchUpEndText(t *testing.T) {
 func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
 	for _, end := range []string{"nothing", "kill", "edit"} {
 		h := newCatchUpHarness(t, nil)
-		settings := saltpeter.DefaultSettings()
-		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+		settings := model.DefaultSettings()
+		settings.Resources = map[string]model.Resource{"db": {Most: 1}}
 		scheduled := h.runScheduled(0, "a")
 		h.job.Uses = []string{"db"}
 		h.configure(settings, h.job)
@@ -399,22 +399,22 @@ func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
 		}
 
 		h.applyAsLeader(&LaunchBatch{Run: queued})
-		if r := h.run(queued); (r.State == saltpeter.RunNoTargets) != (end != "nothing") {
+		if r := h.run(queued); (r.State == model.RunNoTargets) != (end != "nothing") {
 			t.Errorf("%s: the run is %s (%s), want it dropped only if the wait has ended", end, r.State, r.Text)
 		}
 	}
 }
 
 func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
-	limit := func(n int) func(*saltpeter.Job) {
-		return func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, n }
+	limit := func(n int) func(*model.Job) {
+		return func(j *model.Job) { j.Batch.Size, j.StopAfter.Machines = 5, n }
 	}
 	h := newCatchUpHarness(t, limit(1))
 	h.runScheduled(1, "a")
 	h.assertCandidates()
 
 	h = newCatchUpHarness(t, limit(1))
-	h.edit(func(j *saltpeter.Job) { j.Unreachable, j.Retry = 0, saltpeter.Retry{Times: 1} })
+	h.edit(func(j *model.Job) { j.Unreachable, j.Retry = 0, model.Retry{Times: 1} })
 	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{h.runScheduled(0, "a", "b").Num}}).(RetryRunsResult).Runs[0]
 	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 1, asUnreachable)
 	h.assertCandidates()
@@ -430,10 +430,10 @@ func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
 }
 
 func TestMaintenanceAndPausePostponeCatchUp(t *testing.T) {
-	for _, w := range []saltpeter.Window{
-		{Scope: saltpeter.ScopeAll},
-		{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
-		{Scope: saltpeter.ScopeMachine, Name: "a"},
+	for _, w := range []model.Window{
+		{Scope: model.ScopeAll},
+		{Scope: model.ScopeJob, Name: "j", Pause: true},
+		{Scope: model.ScopeMachine, Name: "a"},
 	} {
 		h := newCatchUpHarness(t, nil)
 		h.runScheduled(0, "a")
@@ -450,17 +450,17 @@ func TestMaintenanceAndPausePostponeCatchUp(t *testing.T) {
 func TestMachineThatIsUnreachableAgainStaysAwaited(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	scheduled := h.runScheduled(0, "a", "b")
-	if r := h.finish(h.catchUp("a", "b"), asUnreachable, 0); r.State != saltpeter.RunOK {
+	if r := h.finish(h.catchUp("a", "b"), asUnreachable, 0); r.State != model.RunOK {
 		t.Errorf("the run is %s: %s, want ok", r.State, r.Text)
 	}
 	for range maxCatchUpTries - 1 {
 		h.assertCandidates("a")
-		if r := h.finish(h.catchUp("a"), asUnreachable); r.State != saltpeter.RunNoTargets {
+		if r := h.finish(h.catchUp("a"), asUnreachable); r.State != model.RunNoTargets {
 			t.Fatalf("the run is %s: %s, want no-targets", r.State, r.Text)
 		}
 	}
 	h.assertCandidates()
-	mustReject(t, h.apply(&Kill{Run: scheduled.Num}), saltpeter.CodeConflict) // there is no wait left to end
+	mustReject(t, h.apply(&Kill{Run: scheduled.Num}), model.CodeConflict) // there is no wait left to end
 	if status, _ := h.store.View().Job("j"); status.Failures != 0 || len(h.store.View().Told()) > 0 {
 		t.Errorf("the job has %d failures and alerts %+v, want none", status.Failures, h.store.View().Told())
 	}
@@ -471,18 +471,18 @@ func TestCatchUpForgetsMachinesThatNoLongerMatch(t *testing.T) {
 	h.runScheduled(0, "a", "b", "c")
 	r := h.catchUp("a", "b")
 	h.endTargets(h.launchNext(h.resolveTo(r.Num, "a")), 0)
-	h.applyAsLeader(&EndRun{Run: h.catchUp("c").Num, State: saltpeter.RunNoTargets})
+	h.applyAsLeader(&EndRun{Run: h.catchUp("c").Num, State: model.RunNoTargets})
 	h.assertCandidates()
-	if state := h.run(r.Num).State; state != saltpeter.RunOK || len(h.store.View().Told()) > 0 {
+	if state := h.run(r.Num).State; state != model.RunOK || len(h.store.View().Told()) > 0 {
 		t.Errorf("the run is %s with alerts %+v, want ok and none", state, h.store.View().Told())
 	}
 }
 
 func TestCatchUpMakesFailingJobRecover(t *testing.T) {
-	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Unreachable = 0 })
+	h := newCatchUpHarness(t, func(j *model.Job) { j.Unreachable = 0 })
 	h.runScheduled(0, "a")
 	h.finish(h.catchUp("a"), 0)
-	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != saltpeter.EventAlertEnded {
+	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != model.EventAlertEnded {
 		t.Errorf("alert events = %+v, want one that is raised and ended", events)
 	}
 }
@@ -491,14 +491,14 @@ func TestCatchUpFollowsEditedJob(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	h.runScheduled(0, "a", "b")
 	h.now += 2 * 3600_000
-	h.edit(func(j *saltpeter.Job) { j.CatchUp, j.Command = 3*time.Hour, "new" })
+	h.edit(func(j *model.Job) { j.CatchUp, j.Command = 3*time.Hour, "new" })
 	r := h.catchUp("a")
 	if def, _ := h.store.View().Definition(r.Digest); def.Command != "new" {
 		t.Errorf("the catch-up run has the command %q, want the current one", def.Command)
 	}
 	h.finish(r, 0)
-	h.edit(func(j *saltpeter.Job) { j.CatchUp = 0 })
-	h.edit(func(j *saltpeter.Job) { j.CatchUp = 3 * time.Hour })
+	h.edit(func(j *model.Job) { j.CatchUp = 0 })
+	h.edit(func(j *model.Job) { j.CatchUp = 3 * time.Hour })
 	h.assertCandidates()
 }
 
@@ -510,7 +510,7 @@ func TestAwaitedMachinesSurviveSnapshotButNotRestore(t *testing.T) {
 		t.Fatalf("load the snapshot: %v, or it lacks the awaited machine", err)
 	}
 	mustAccept(t, h.restore("r", h.takeBackup(false)))
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeAll}))
 	h.now++
 	h.assertCandidates()
 }
@@ -518,7 +518,7 @@ func TestAwaitedMachinesSurviveSnapshotButNotRestore(t *testing.T) {
 func TestRetentionKeepsRunWhileItsMachinesAreAwaited(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	h.job.CatchUp = 3 * time.Hour
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns, s.HistoryDelay = 1, 0 }), h.job)
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns, s.HistoryDelay = 1, 0 }), h.job)
 	scheduled := h.runScheduled(0, "a")
 	manual := h.resolveTo(h.startManually("j", nil), "up")
 	h.endTargets(h.launchNext(manual), 0)

@@ -7,16 +7,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // applyClaims applies one ClaimRuns command, and returns its results.
-func (h *harness) applyClaims(claims ...saltpeter.Claim) []saltpeter.ClaimResult {
+func (h *harness) applyClaims(claims ...model.Claim) []model.ClaimResult {
 	h.t.Helper()
 	return h.applyAsLeader(&ClaimRuns{Claims: claims}).(ClaimRunsResult).Results
 }
 
-func (h *harness) jobStatus(name string) saltpeter.JobStatus {
+func (h *harness) jobStatus(name string) model.JobStatus {
 	h.t.Helper()
 	status, ok := h.store.View().Job(name)
 	if !ok {
@@ -27,7 +27,7 @@ func (h *harness) jobStatus(name string) saltpeter.JobStatus {
 
 func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
@@ -35,47 +35,47 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 
 	tests := []struct {
 		name  string
-		claim saltpeter.Claim
-		want  saltpeter.ClaimResult
+		claim model.Claim
+		want  model.ClaimResult
 	}{
 		{
 			"another definition",
-			saltpeter.Claim{Job: "j", Tick: t0 + 1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
+			model.Claim{Job: "j", Tick: t0 + 1},
+			model.ClaimResult{Outcome: model.ClaimStale},
 		},
 		{
 			"unknown job",
-			saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
+			model.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
+			model.ClaimResult{Outcome: model.ClaimStale},
 		},
 		{
 			"a manual run's tick",
-			saltpeter.Claim{Job: "j", Digest: digest},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
+			model.Claim{Job: "j", Digest: digest},
+			model.ClaimResult{Outcome: model.ClaimDecided},
 		},
 		{
 			"before 1970",
-			saltpeter.Claim{Job: "j", Digest: digest, Tick: -1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
+			model.Claim{Job: "j", Digest: digest, Tick: -1},
+			model.ClaimResult{Outcome: model.ClaimDecided},
 		},
 		{
 			"the end of time",
-			saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+			model.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
+			model.ClaimResult{Outcome: model.ClaimEarly},
 		},
 		{
 			"a skip beyond now",
-			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: model.SkipMissed},
+			model.ClaimResult{Outcome: model.ClaimEarly},
 		},
 		{
 			"a skip without an end",
-			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+			model.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: model.SkipMissed},
+			model.ClaimResult{Outcome: model.ClaimEarly},
 		},
 	}
 
-	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if got := h.applyClaims(test.claim)[0]; got != test.want {
@@ -92,19 +92,19 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 // that becomes a run covers only its own tick.
 func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
-	res := h.applyClaims(saltpeter.Claim{
-		Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance,
+	res := h.applyClaims(model.Claim{
+		Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: model.SkipMaintenance,
 	})[0]
-	if res.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+1 {
+	if res.Outcome != model.ClaimRun || h.jobStatus("j").Mark != t0+1 {
 		t.Fatalf("claim = %+v, mark = %d; want a run and mark t0+1", res, h.jobStatus("j").Mark)
 	}
-	res = h.applyClaims(saltpeter.Claim{
-		Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher,
+	res = h.applyClaims(model.Claim{
+		Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: model.SkipNoLauncher,
 	})[0]
-	if res.Skip != saltpeter.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
+	if res.Skip != model.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
 		t.Fatalf("claim = %+v, mark = %d; want SkipNoLauncher and mark t0+19", res, h.jobStatus("j").Mark)
 	}
 	if skips := h.store.View().Skips("j"); len(skips) != 1 || skips[0].Count != 10 || h.jobStatus("j").Skipped != 10 {
@@ -115,7 +115,7 @@ func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
 func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 
 	h.now = (t0 + 1000) * 1000
 	first := h.claim("j", t0+1)
@@ -126,7 +126,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 		t.Fatalf("skips of an earlier view changed: %+v", before)
 	}
 
-	want := saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
+	want := model.Skip{Reason: model.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
 	want.BlockingRun = first.RunID
 	if got := h.store.View().Skips("j"); len(got) != 1 || got[0] != want {
 		t.Fatalf("skips = %+v, want one overlap series from t0+2 to t0+3", got)
@@ -136,7 +136,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	h.apply(&Kill{Run: first.Run})
 	second := h.claim("j", t0+4)
 	h.claim("j", t0+5)
-	if got := h.store.View().Skips("j"); second.Outcome != saltpeter.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
+	if got := h.store.View().Skips("j"); second.Outcome != model.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
 		t.Fatalf("skips = %+v, want a run and then a second series starting at t0+5", got)
 	}
 
@@ -152,15 +152,15 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 // clock could create any number of them.
 func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = time.Hour }), testJob("j"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = time.Hour }), testJob("j"))
 
 	digest := h.jobStatus("j").Digest
-	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
-		claims := make([]saltpeter.Claim, n)
+	skip := func(n, intervalSeconds int64) []model.Skip {
+		claims := make([]model.Claim, n)
 		for i := range claims {
 			h.now += intervalSeconds * 1000
-			claims[i] = saltpeter.Claim{
-				Job: "j", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2),
+			claims[i] = model.Claim{
+				Job: "j", Digest: digest, Tick: h.now / 1000, Skip: model.SkipMissed + model.SkipReason(i%2),
 			}
 		}
 		h.applyClaims(claims...)
@@ -191,11 +191,11 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 // first tick of a series.
 func TestSkipEvents(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
 	for i := range int64(3) {
-		h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1 + i, Skip: saltpeter.SkipNoLauncher})
+		h.applyClaims(model.Claim{Job: "j", Digest: digest, Tick: t0 + 1 + i, Skip: model.SkipNoLauncher})
 	}
 	run := h.claim("j", t0+10)
 	h.claim("j", t0+11)
@@ -211,20 +211,20 @@ func TestSkipEvents(t *testing.T) {
 
 func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 10) * 1000
-	pause := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}
+	pause := &SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}}
 	mustAccept(t, h.apply(pause))
-	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipPaused || h.jobStatus("j").Paused == nil {
+	if res := h.claim("j", t0+10); res.Skip != model.SkipPaused || h.jobStatus("j").Paused == nil {
 		t.Fatalf("claim = %+v, want SkipPaused and the job paused", res)
 	}
-	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
-	if res := h.claim("j", t0+9); res.Outcome != saltpeter.ClaimDecided {
+	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}))
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
+	if res := h.claim("j", t0+9); res.Outcome != model.ClaimDecided {
 		t.Fatalf("claim of an earlier tick = %+v, want ClaimDecided", res)
 	}
 	h.now += 1000
-	if res := h.claim("j", t0+11); res.Skip != saltpeter.SkipMaintenance {
+	if res := h.claim("j", t0+11); res.Skip != model.SkipMaintenance {
 		t.Fatalf("claim = %+v, want SkipMaintenance to take precedence over the pause", res)
 	}
 }
@@ -232,10 +232,10 @@ func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
 // An idempotency key returns the same run for a day, even after that run has ended.
 func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j"}}), saltpeter.CodeInvalid)
-	first := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j"}}), model.CodeInvalid)
+	first := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
 	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 ||
 		r.Key != "k" {
 		t.Fatalf("run = %+v, want a rerun of p by tester with key k and no tick", r)
@@ -243,7 +243,7 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 
 	h.apply(&Kill{Run: first.Run})
 	start := func() any {
-		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
+		return h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Parent: "p"}})
 	}
 	h.now += idempotencyKeyTTLMillis
 	h.apply(&Retain{})
@@ -262,19 +262,19 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 // wait.
 func TestStartRunRejectionIncludesEndOfMaintenance(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC).UnixMilli()
 	for length, want := range map[time.Duration]string{
 		0:              "not started: maintenance of all by tester (SAN)",
 		2 * time.Hour:  "not started: maintenance of all by tester (SAN) until 09:05:00 UTC",
 		17 * time.Hour: "not started: maintenance of all by tester (SAN) until 2026-11-24 00:05:00 UTC",
 	} {
-		win := saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: h.now, Reason: "SAN"}
+		win := model.Window{Scope: model.ScopeAll, FromMillis: h.now, Reason: "SAN"}
 		if length > 0 {
 			win.UntilMillis = h.now + length.Milliseconds()
 		}
 		h.apply(&SetWindow{Window: win})
-		refusal := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
+		refusal := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
 		if refusal.Message != want {
 			t.Errorf("%s: message = %q, want %q", length, refusal.Message, want)
 		}
@@ -282,18 +282,18 @@ func TestStartRunRejectionIncludesEndOfMaintenance(t *testing.T) {
 }
 
 func TestEndWindowHintAndDescribeWindow(t *testing.T) {
-	tests := map[string]saltpeter.Window{
-		"spctl maintenance off --all":     {Scope: saltpeter.ScopeAll},
-		"spctl maintenance off --group g": {Scope: saltpeter.ScopeGroup, Name: "g"},
-		"spctl maintenance off --job j":   {Scope: saltpeter.ScopeJob, Name: "j", Reason: "SAN"},
-		"saltpeter_maintenance":           {Scope: saltpeter.ScopeAll, File: true},
+	tests := map[string]model.Window{
+		"spctl maintenance off --all":     {Scope: model.ScopeAll},
+		"spctl maintenance off --group g": {Scope: model.ScopeGroup, Name: "g"},
+		"spctl maintenance off --job j":   {Scope: model.ScopeJob, Name: "j", Reason: "SAN"},
+		"saltpeter_maintenance":           {Scope: model.ScopeAll, File: true},
 	}
 	for want, win := range tests {
 		if got := howToEndMaintenance(&win); !strings.Contains(got, want) {
 			t.Errorf("howToEndMaintenance(%+v) = %q, which lacks the expected hint", win, got)
 		}
 	}
-	pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, Actor: "ann", Reason: "SAN"}
+	pause := model.Window{Scope: model.ScopeJob, Name: "j", Pause: true, Actor: "ann", Reason: "SAN"}
 	if got := describeWindow(&pause); got != `pause of job "j" by ann (SAN)` {
 		t.Errorf("describeWindow = %q, want the pause with its job, actor and reason", got)
 	}
@@ -303,19 +303,19 @@ func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 // and the claim becomes a run.
 func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 	h := newHarnessWithRules(t, noRules)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
-	claim := saltpeter.Claim{
-		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged,
+	claim := model.Claim{
+		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: model.SkipChanged,
 	}
-	if got := h.applyClaims(claim)[0]; got.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+10 {
+	if got := h.applyClaims(claim)[0]; got.Outcome != model.ClaimRun || h.jobStatus("j").Mark != t0+10 {
 		t.Errorf("before Rules3: claim = %+v, want a run and mark t0+10", got)
 	}
 	h.apply(NewestRules())
 	claim.Tick, claim.Last = t0+20, t0+22
 	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
-	want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})
-	if got.Skip != saltpeter.SkipChanged || len(skips) != 1 || skips[0] != want {
+	want := (model.Skip{Reason: model.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})
+	if got.Skip != model.SkipChanged || len(skips) != 1 || skips[0] != want {
 		t.Errorf("claim = %+v, skips = %+v; want one SkipChanged series", got, skips)
 	}
 	if h.jobStatus("j").Mark != t0+22 {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestAlertAboutChannelGoesToOtherChannels(t *testing.T) {
@@ -29,13 +29,13 @@ func TestAlertAboutChannelGoesToOtherChannels(t *testing.T) {
 			settings.Notify = test.notify
 			h.configure(settings)
 			for _, name := range test.failing {
-				mustAccept(t, h.apply(&MoveReader{Reader: saltpeter.FeedReader{
-					Name: saltpeter.ReaderOfChannel(name), Next: h.store.View().NextEventSeq(), Problem: "down",
+				mustAccept(t, h.apply(&MoveReader{Reader: model.FeedReader{
+					Name: model.ReaderOfChannel(name), Next: h.store.View().NextEventSeq(), Problem: "down",
 				}}))
 			}
-			alert := saltpeter.Alert{Kind: saltpeter.AlertChannel, Name: test.failing[0]}
+			alert := model.Alert{Kind: model.AlertChannel, Name: test.failing[0]}
 
-			mustAccept(t, h.apply(&SetAlerts{Alerts: []saltpeter.Alert{alert}}))
+			mustAccept(t, h.apply(&SetAlerts{Alerts: []model.Alert{alert}}))
 
 			if got := h.store.View().Told(); len(got) != 1 || !slices.Equal(got[0].Channels, test.want) {
 				t.Errorf("events = %+v, want one for %v", got, test.want)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // forOldAndNewRules runs a test under Rules4, whose results must not change, and under Rules5.
@@ -25,7 +25,7 @@ func (h *harness) startManually(job string, parameters map[string]string) uint64
 	h.t.Helper()
 	h.now += 1000
 	result := h.apply(&StartRun{
-		Request: saltpeter.StartRequest{Job: job, Key: formatRunID(job, h.now), Parameters: parameters},
+		Request: model.StartRequest{Job: job, Key: formatRunID(job, h.now), Parameters: parameters},
 	})
 	mustAccept(h.t, result)
 	return result.(RunStarted).Run
@@ -39,7 +39,7 @@ func (h *harness) resolveTo(run uint64, machines ...string) uint64 {
 }
 
 // launchNext launches a run's next batch, one second later. It returns nil if no machine was launched.
-func (h *harness) launchNext(run uint64) *saltpeter.Launch {
+func (h *harness) launchNext(run uint64) *model.Launch {
 	h.t.Helper()
 	h.now += 1000
 	result := h.applyAsLeader(&LaunchBatch{Run: run, Batch: len(h.run(run).Batches)})
@@ -50,9 +50,9 @@ func (h *harness) launchNext(run uint64) *saltpeter.Launch {
 // configureResource activates jobs that all use the same resource, which has a single slot.
 func (h *harness) configureResource(resource string, jobNames ...string) {
 	h.t.Helper()
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{resource: {Most: 1}}
-	var jobs []*saltpeter.Job
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{resource: {Most: 1}}
+	var jobs []*model.Job
 	for _, name := range jobNames {
 		j := testJob(name)
 		j.Uses = []string{resource}
@@ -108,8 +108,8 @@ func TestWaitingMachinesEndWhenJobAndResourceAreRemoved(t *testing.T) {
 		h.launchNext(run)
 		h.configureResource("warehouse", "new")
 		counts := h.run(run).Counts
-		if want := uint32(2 * boolToInt(isRules5)); counts[saltpeter.NotStarted] != want ||
-			counts[saltpeter.Launched] != 1 {
+		if want := uint32(2 * boolToInt(isRules5)); counts[model.NotStarted] != want ||
+			counts[model.Launched] != 1 {
 			t.Errorf("counts %v, want %d not started and 1 launched", counts, want)
 		}
 	})
@@ -122,7 +122,7 @@ func TestRunWaitingForResourceRecordsEndReason(t *testing.T) {
 		h.configureResource("db", "kept")
 		h.launchNext(run)
 		want := map[bool]string{false: "under maintenance", true: "the job was removed"}[isRules5]
-		if r := h.run(run); r.State != saltpeter.RunNoTargets || !strings.Contains(r.Text, want) {
+		if r := h.run(run); r.State != model.RunNoTargets || !strings.Contains(r.Text, want) {
 			t.Errorf("the run is %s with %q, want no-targets with %q", r.State, r.Text, want)
 		}
 	})
@@ -138,16 +138,16 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 
 	configure := func(h *harness, parameters map[string]string) {
 		j := testJob("clean")
-		j.Queue = saltpeter.QueueWait
-		j.Retry = saltpeter.Retry{Times: 1}
+		j.Queue = model.QueueWait
+		j.Retry = model.Retry{Times: 1}
 		j.Parameters = parameters
-		h.configure(saltpeter.DefaultSettings(), j)
+		h.configure(model.DefaultSettings(), j)
 	}
 
 	values := map[string]string{"DAYS": "2"}
 	for problem, edited := range edits {
 		// launchThenEdit returns the launch of a first run. If queue is set, a second start waits behind it.
-		launchThenEdit := func(h *harness, queue bool) *saltpeter.Launch {
+		launchThenEdit := func(h *harness, queue bool) *model.Launch {
 			configure(h, map[string]string{"DAYS": `\d+`})
 			launch := h.launchNext(h.resolveTo(h.startManually("clean", values), "m1"))
 			if queue {
@@ -161,7 +161,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 			launch := launchThenEdit(h, true)
 			h.endTargets(launch, 0)
 			queued := h.run(launch.Run + 1)
-			rejected := queued.State == saltpeter.RunLaunchFailed && strings.Contains(queued.Text, problem)
+			rejected := queued.State == model.RunLaunchFailed && strings.Contains(queued.Text, problem)
 			if rejected != (isRules5 && problem != "") {
 				t.Errorf("%q: queued start is %s with %q, want invalid parameters rejected under Rules5 only",
 					problem, queued.State, queued.Text)
@@ -190,7 +190,7 @@ func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			prune := testJob("prune")
 			prune.AfterAll = []string{"copy", "dump"}
-			h.configure(saltpeter.DefaultSettings(), testJob("copy"), testJob("dump"), prune)
+			h.configure(model.DefaultSettings(), testJob("copy"), testJob("dump"), prune)
 			isRunning := func() bool { return h.jobStatus("prune").Active > 0 }
 
 			h.runToEnd("copy", 0)
@@ -210,8 +210,8 @@ func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		ticket := testJob("ticket")
-		ticket.AfterFailure, ticket.Retry = "backup", saltpeter.Retry{Times: 1}
-		h.configure(saltpeter.DefaultSettings(), testJob("backup"), ticket)
+		ticket.AfterFailure, ticket.Retry = "backup", model.Retry{Times: 1}
+		h.configure(model.DefaultSettings(), testJob("backup"), ticket)
 		h.runToEnd("backup", 1)
 		first := h.store.state.LastRun
 		want := h.run(first).Parent
@@ -219,9 +219,9 @@ func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 		h.applyAsLeader(&RetryRuns{Runs: []uint64{first}})
 		retry := h.launchNext(h.resolveTo(first+1, "m1"))
 		h.endTargets(retry, 1)
-		mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "ticket", Key: "k", Parent: retry.RunID}}))
+		mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "ticket", Key: "k", Parent: retry.RunID}}))
 		rerun := h.launchNext(h.resolveTo(first+2, "m1"))
-		for _, launch := range []*saltpeter.Launch{retry, rerun} {
+		for _, launch := range []*model.Launch{retry, rerun} {
 			if got := launch.Variables["SP_AFTER"]; (got == want) != isRules5 {
 				t.Errorf("%s has SP_AFTER=%q, want the first attempt's %q under Rules5 only", launch.RunID, got, want)
 			}
@@ -230,11 +230,11 @@ func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 }
 
 func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
-	for _, queue := range []string{saltpeter.QueueWait, saltpeter.QueueReplace} {
+	for _, queue := range []string{model.QueueWait, model.QueueReplace} {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			j := testJob("j")
-			j.Queue, j.Retry = queue, saltpeter.Retry{Times: 1}
-			h.configure(saltpeter.DefaultSettings(), j)
+			j.Queue, j.Retry = queue, model.Retry{Times: 1}
+			h.configure(model.DefaultSettings(), j)
 
 			first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 			for i := range first.Targets {
@@ -257,8 +257,8 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 
 func TestWaitsForReturnsOnlyFullResources(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 5}, "disk": {Most: 1, Each: true}, "*": {Most: 9}}
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"db": {Most: 5}, "disk": {Most: 1, Each: true}, "*": {Most: 9}}
 	a, b := testJob("a"), testJob("b")
 	a.Uses, b.Uses = []string{"db", "disk"}, []string{"db", "disk"}
 	h.configure(settings, a, b)
@@ -273,11 +273,11 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j)
-	older := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
+	h.configure(model.DefaultSettings(), j)
+	older := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
 	newer := h.runToEnd("j", 1)
 
-	h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
+	h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: model.RunLaunchFailed})
 
 	if failures := h.store.View().OpenFailures("j"); len(failures) != 1 || failures[0].Run != newer {
 		t.Errorf("open failures = %+v, want one, from the newer run %d", failures, newer)
@@ -286,8 +286,8 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 
 func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		settings := saltpeter.DefaultSettings()
-		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}, "disk": {Most: 1, Each: true}}
+		settings := model.DefaultSettings()
+		settings.Resources = map[string]model.Resource{"db": {Most: 1}, "disk": {Most: 1, Each: true}}
 		large, small := testJob("large"), testJob("small")
 		large.Uses, small.Uses = []string{"db", "disk"}, []string{"disk"}
 		h.configure(settings, large, small)
@@ -302,16 +302,16 @@ func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
 }
 
 func TestMissedStartWithinIsNoFailureUnderMaintenance(t *testing.T) {
-	for _, window := range []saltpeter.Window{
-		{Scope: saltpeter.ScopeJob, Name: "j"}, {Scope: saltpeter.ScopeMachine, Name: "m1"},
+	for _, window := range []model.Window{
+		{Scope: model.ScopeJob, Name: "j"}, {Scope: model.ScopeMachine, Name: "m1"},
 	} {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			h.configureResource("db", "j")
 			run := h.resolveTo(h.startManually("j", nil), "m1")
 			mustAccept(t, h.apply(&SetWindow{Window: window}))
-			late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted}
-			h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
-			if got := h.run(run).State; (got == saltpeter.RunNoTargets) != isRules5 {
+			late := model.TargetEnd{From: model.Waiting, State: model.NotStarted}
+			h.applyAsLeader(&EndTargets{Run: run, Ends: []model.TargetEnd{late}})
+			if got := h.run(run).State; (got == model.RunNoTargets) != isRules5 {
 				t.Errorf("maintenance of %s: run is %s, want no-targets under Rules5 only", window.Name, got)
 			}
 		})
@@ -321,13 +321,13 @@ func TestMissedStartWithinIsNoFailureUnderMaintenance(t *testing.T) {
 func TestLateQueuedStartIsDroppedUnderMaintenance(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue = saltpeter.QueueWait
-		h.configure(saltpeter.DefaultSettings(), j)
+		j.Queue = model.QueueWait
+		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")
-		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}}))
-		h.applyAsLeader(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
-		if got := h.run(queued).State; (got == saltpeter.RunNoTargets) != isRules5 {
+		mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j"}}))
+		h.applyAsLeader(&EndRun{Run: queued, State: model.RunLaunchFailed})
+		if got := h.run(queued).State; (got == model.RunNoTargets) != isRules5 {
 			t.Errorf("queued start is %s, want no-targets under Rules5 only", got)
 		}
 	})
@@ -336,8 +336,8 @@ func TestLateQueuedStartIsDroppedUnderMaintenance(t *testing.T) {
 func TestAfterListForgetsSuccessWhileRetryIsPending(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		a, last := testJob("a"), testJob("last")
-		a.Retry, last.AfterAll = saltpeter.Retry{Times: 1, Delay: time.Hour}, []string{"a", "b"}
-		h.configure(saltpeter.DefaultSettings(), a, testJob("b"), last)
+		a.Retry, last.AfterAll = model.Retry{Times: 1, Delay: time.Hour}, []string{"a", "b"}
+		h.configure(model.DefaultSettings(), a, testJob("b"), last)
 		h.runToEnd("a", 0)
 		h.runToEnd("a", 1)
 		h.runToEnd("b", 0)
@@ -351,8 +351,8 @@ func TestSkippedStartKeepsSuccessesOfAfterList(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		last := testJob("last")
 		last.AfterAll = []string{"a", "b"}
-		h.configure(saltpeter.DefaultSettings(), testJob("a"), testJob("b"), last)
-		window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "last", UntilMillis: h.now + 10_000}
+		h.configure(model.DefaultSettings(), testJob("a"), testJob("b"), last)
+		window := model.Window{Scope: model.ScopeJob, Name: "last", UntilMillis: h.now + 10_000}
 		mustAccept(t, h.apply(&SetWindow{Window: window}))
 		h.runToEnd("a", 0)
 		h.runToEnd("b", 0)
@@ -370,7 +370,7 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	j.StartWithin = time.Second
 	j.Splay = time.Minute
 	j.Batch.Size = 1
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	run := h.resolveTo(h.startManually("j", nil), "m1", "m2", "m3")
 	first, _ := h.store.View().StartBy(run)
 	h.endTargets(h.launchNext(run), 0)
@@ -385,7 +385,7 @@ func TestStartByReportsMissingLeaderForLateClaim(t *testing.T) {
 		h := newHarness(t)
 		j := testJob("j")
 		j.StartWithin = 10 * time.Second
-		h.configure(saltpeter.DefaultSettings(), j)
+		h.configure(model.DefaultSettings(), j)
 		h.now += time.Hour.Milliseconds()
 		run := h.claim("j", h.now/1000-late).Run
 		if _, reason := h.store.View().StartBy(run); !strings.HasPrefix(reason, want) {
@@ -398,7 +398,7 @@ func TestLaunchedMachineMissesStartWithin(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
 		j.StartWithin, j.Splay = time.Minute, time.Minute
-		h.configure(saltpeter.DefaultSettings(), j)
+		h.configure(model.DefaultSettings(), j)
 		launch := h.launchNext(h.startOn(nil, "m1", "m2"))
 		h.now += 2 * time.Minute.Milliseconds()
 		if !h.requestGrant(launch, 0, 1).Granted {
@@ -414,12 +414,12 @@ func TestLaunchedMachineMissesStartWithin(t *testing.T) {
 func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue, j.StartWithin = saltpeter.QueueWait, time.Minute
-		h.configure(saltpeter.DefaultSettings(), j)
+		j.Queue, j.StartWithin = model.QueueWait, time.Minute
+		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")
 		j.StartWithin = 0
-		h.configure(saltpeter.DefaultSettings(), j)
+		h.configure(model.DefaultSettings(), j)
 		if limit, _ := h.store.View().StartBy(queued); (limit == 0) != isRules5 {
 			t.Errorf("StartBy = %d, want no deadline under Rules5 only", limit)
 		}

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 )
 
 // This file declares the commands, which are the only way to change the replicated state. Each command has a code, a
@@ -95,10 +95,10 @@ type Envelope struct {
 	// Groups limits the actor to the jobs of these groups. Empty means all groups. Older versions don't know this
 	// field, but they also have no tokens that would set it.
 	Groups []string `cbor:"6,keyasint,omitempty"`
-	// TokenHash, KeyPrefix and CommandID are described in [saltpeter.Actor]. Only Rules6 and later use them.
-	TokenHash saltpeter.Digest `cbor:"7,keyasint,omitzero"`
-	KeyPrefix string           `cbor:"8,keyasint,omitempty"`
-	CommandID uint64           `cbor:"9,keyasint,omitempty"`
+	// TokenHash, KeyPrefix and CommandID are described in [model.Actor]. Only Rules6 and later use them.
+	TokenHash model.Digest `cbor:"7,keyasint,omitzero"`
+	KeyPrefix string       `cbor:"8,keyasint,omitempty"`
+	CommandID uint64       `cbor:"9,keyasint,omitempty"`
 }
 
 // Tick returns the envelope's time in Unix seconds.
@@ -189,7 +189,7 @@ type InitCluster struct {
 	ClusterID string `cbor:"1,keyasint"`
 }
 
-// PutDefinitions is the command that uploads encoded job definitions (see saltpeter.Job.Encode). It must precede the
+// PutDefinitions is the command that uploads encoded job definitions (see model.Job.Encode). It must precede the
 // ApplyConfig command that refers to them.
 type PutDefinitions struct {
 	Encoded [][]byte `cbor:"1,keyasint"`
@@ -201,14 +201,14 @@ type ApplyConfig struct {
 	// ID identifies the upload, and is the same in all its parts.
 	ID string `cbor:"1,keyasint"`
 	// Part is the number of this part. Part 0 starts the upload over.
-	Part int                   `cbor:"2,keyasint,omitempty"`
-	Last bool                  `cbor:"3,keyasint,omitempty"`
-	Jobs []saltpeter.JobDigest `cbor:"4,keyasint,omitempty"`
+	Part int               `cbor:"2,keyasint,omitempty"`
+	Last bool              `cbor:"3,keyasint,omitempty"`
+	Jobs []model.JobDigest `cbor:"4,keyasint,omitempty"`
 	// FilesDigest identifies the configuration files that the revision was made from. It is set in the last part.
 	FilesDigest string `cbor:"5,keyasint,omitempty"`
-	// Settings is a saltpeter.Settings as JSON. It is set in the last part.
-	Settings    []byte                    `cbor:"6,keyasint,omitempty"`
-	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
+	// Settings is a model.Settings as JSON. It is set in the last part.
+	Settings    []byte                `cbor:"6,keyasint,omitempty"`
+	Maintenance model.FileMaintenance `cbor:"7,keyasint,omitzero"`
 	// Pushed is true if a user pushed this revision. The nodes then ignore their own configuration files, until a
 	// revision made from those files is applied.
 	Pushed bool `cbor:"8,keyasint,omitempty" since:"34,spctl config push"`
@@ -221,18 +221,18 @@ type ApplyConfig struct {
 	// Files continues the list of the revision's files.
 	Files []string `cbor:"11,keyasint,omitempty" since:"50,the files of a revision"`
 	// SettingChanges is recorded in the history. It is set in the last part.
-	SettingChanges []saltpeter.SettingChange `cbor:"12,keyasint,omitempty" since:"50,the history of settings"`
+	SettingChanges []model.SettingChange `cbor:"12,keyasint,omitempty" since:"50,the history of settings"`
 }
 
 // ClaimRuns is the command that turns scheduled times (ticks) into runs, or records why they are skipped.
 type ClaimRuns struct {
-	Claims []saltpeter.Claim `cbor:"1,keyasint"`
+	Claims []model.Claim `cbor:"1,keyasint"`
 }
 
 // StartRun is the command that starts a manual run of a job. If Request.At is set, it plans the run for that time
 // instead. Request.Key must be set.
 type StartRun struct {
-	Request saltpeter.StartRequest `cbor:"1,keyasint"`
+	Request model.StartRequest `cbor:"1,keyasint"`
 }
 
 // SetTargets is the command that stores the list of a run's machines, in order of preference. A long list is split
@@ -263,18 +263,18 @@ type LaunchBatch struct {
 
 // StartTarget is the command by which a wrapper asks for permission to start the job on its machine.
 type StartTarget struct {
-	Ask saltpeter.GrantRequest `cbor:"1,keyasint"`
+	Ask model.GrantRequest `cbor:"1,keyasint"`
 }
 
 // RefuseLock is the command by which a wrapper reports that it can't start the job, because another process on its
 // machine holds the job's lock.
 type RefuseLock struct {
-	Refusal saltpeter.LockRefusal `cbor:"1,keyasint"`
+	Refusal model.LockRefusal `cbor:"1,keyasint"`
 }
 
 // Report is the command that carries output, results and other updates from the wrappers that run jobs on machines.
 type Report struct {
-	Reports []saltpeter.Report `cbor:"1,keyasint"`
+	Reports []model.Report `cbor:"1,keyasint"`
 }
 
 // EndTargets is the command that ends a run on machines that don't respond. The leader infers their results.
@@ -284,15 +284,15 @@ type EndTargets struct {
 	//
 	// If the two are equal, the entry marks a lost machine that had reconnected, and is now silent again. That machine
 	// stops blocking new runs of the job until it sends another update.
-	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
+	Ends []model.TargetEnd `cbor:"2,keyasint"`
 }
 
 // EndRun is the command that ends a run before it has any targets, because it could not be launched or has no machines
 // to run on.
 type EndRun struct {
-	Run   uint64             `cbor:"1,keyasint"`
-	State saltpeter.RunState `cbor:"2,keyasint"` // RunLaunchFailed or RunNoTargets
-	Text  string             `cbor:"3,keyasint,omitempty"`
+	Run   uint64         `cbor:"1,keyasint"`
+	State model.RunState `cbor:"2,keyasint"` // RunLaunchFailed or RunNoTargets
+	Text  string         `cbor:"3,keyasint,omitempty"`
 }
 
 // Kill is the command that kills a run, or only some of its machines.
@@ -305,12 +305,12 @@ type Kill struct {
 // SetWindow is the command that starts a maintenance window or a pause. It replaces the caller's active one with the
 // same scope and name.
 type SetWindow struct {
-	Window saltpeter.Window `cbor:"1,keyasint"`
+	Window model.Window `cbor:"1,keyasint"`
 }
 
 // LiftWindow is the command that ends the active and planned windows that the filter selects. If the cluster's own
 // window is among the candidates, it counts as the caller's only one.
-type LiftWindow saltpeter.WindowFilter
+type LiftWindow model.WindowFilter
 
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
@@ -385,13 +385,13 @@ type BeginEpoch struct {
 // PutToken is the command that creates an API token. The token's creator and creation time come from the command's
 // Envelope. Its secret must differ from those of earlier tokens.
 type PutToken struct {
-	Token saltpeter.Token `cbor:"1,keyasint"`
+	Token model.Token `cbor:"1,keyasint"`
 }
 
 // RevokeToken is the command that permanently revokes an API token. It identifies the token by hash, so a delayed
 // command can't revoke a newer token with the same name.
 type RevokeToken struct {
-	Hash saltpeter.Digest `cbor:"1,keyasint"`
+	Hash model.Digest `cbor:"1,keyasint"`
 	// KeepStarts keeps the future starts that were planned with the token, for example when a user only signs out. An
 	// older node may ignore this field, because no start can be planned while such a node is a member.
 	KeepStarts bool `cbor:"2,keyasint,omitempty" since:"-"`
@@ -404,8 +404,8 @@ type SetLaunchKey struct {
 	Key string `cbor:"1,keyasint"`
 }
 
-// RestorePart is the command that uploads one part of a backup (see internal/backup). A later Restore command activates
-// the backup.
+// RestorePart is the command that uploads one part of a backup (see internal/storage/backup). A later Restore command
+// activates the backup.
 //
 // Uploading part 0 discards any other upload in progress. An unfinished upload is also discarded an hour after its
 // latest part.
@@ -456,7 +456,7 @@ type LostSegment struct {
 
 // ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that Salt runs the job
 // directly. The machines get permission to start right away. Their results arrive in Report commands, which carry
-// saltpeter.WrapperlessNonce in place of a wrapper's nonce.
+// model.WrapperlessNonce in place of a wrapper's nonce.
 type ExecuteBatch struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Batch is the number of the batch, counted from 0.
@@ -465,7 +465,7 @@ type ExecuteBatch struct {
 
 // SetWindows is the command that starts or plans several maintenance windows. Either all of them are set, or none.
 type SetWindows struct {
-	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
+	Windows []model.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
 // MaintainFiles is the command that applies the maintenance windows from the configuration files. It starts the windows
@@ -473,8 +473,8 @@ type SetWindows struct {
 //
 // The command doesn't need a new revision of the configuration, so it works even while a file has errors.
 type MaintainFiles struct {
-	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
-	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
+	On  model.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
+	Off model.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 }
 
 func (*InitCluster) Code() Code    { return CodeInitCluster }

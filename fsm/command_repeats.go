@@ -5,7 +5,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A node sends a user's command again if it can't tell whether the leader has committed it. Applying it twice is
@@ -35,7 +35,7 @@ func (a *applier) applyOnce(cmd Command) any {
 		if result := a.s.Commands[i].Result; len(result) > 0 {
 			return cbor.RawMessage(result)
 		}
-		return newRefusal(saltpeter.CodeConflict, "the change was made, but its result was lost on the way")
+		return newRefusal(model.CodeConflict, "the change was made, but its result was lost on the way")
 	}
 
 	result := cmd.apply(a)

@@ -1,23 +1,23 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Every command returns one of the types in this file, or a *Refusal. Results are plain values, because they may be
 // sent to another node.
 
 // Refusal is the result of a command that was rejected, and so has not changed the state.
 type Refusal struct {
-	Code    saltpeter.ErrorCode `cbor:"1,keyasint"`
-	Message string              `cbor:"2,keyasint"`
-	Hint    string              `cbor:"3,keyasint,omitempty"`
+	Code    model.ErrorCode `cbor:"1,keyasint"`
+	Message string          `cbor:"2,keyasint"`
+	Hint    string          `cbor:"3,keyasint,omitempty"`
 }
 
 // Error returns the message for the user.
 func (r *Refusal) Error() string { return r.Message }
 
-// AsError converts the refusal to a *saltpeter.Error.
+// AsError converts the refusal to a *model.Error.
 func (r *Refusal) AsError() error {
-	return &saltpeter.Error{Code: r.Code, Message: r.Message, Hint: r.Hint, Err: r}
+	return &model.Error{Code: r.Code, Message: r.Message, Hint: r.Hint, Err: r}
 }
 
 // Done is the result of commands that return no data.
@@ -26,7 +26,7 @@ type Done struct{}
 // ClaimRunsResult is the result of a ClaimRuns command. It holds one result for each scheduled time in the command, in
 // the same order.
 type ClaimRunsResult struct {
-	Results []saltpeter.ClaimResult
+	Results []model.ClaimResult
 }
 
 // RetryRunsResult is the result of RetryRuns.
@@ -44,7 +44,7 @@ type RunStarted struct {
 
 // BatchLaunched is the result of LaunchBatch and ExecuteBatch. Launch is nil if there was nothing to launch.
 type BatchLaunched struct {
-	Launch *saltpeter.Launch
+	Launch *model.Launch
 }
 
 // GrantResult is the result of StartTarget. It answers a machine's request for permission to start its command.
@@ -58,7 +58,7 @@ type GrantResult struct {
 
 // ReportResult is the result of Report. It has one response per report, in order.
 type ReportResult struct {
-	Answers []saltpeter.ReportResponse
+	Answers []model.ReportResponse
 }
 
 // KillResult is the result of Kill.
@@ -71,17 +71,17 @@ type KillResult struct {
 
 // SetWindowResult is the result of SetWindow.
 type SetWindowResult struct {
-	Window saltpeter.Window
+	Window model.Window
 }
 
 // SetWindowsResult is the result of SetWindows. It has the windows as they were stored, in the order of the request.
 type SetWindowsResult struct {
-	Windows []saltpeter.Window
+	Windows []model.Window
 }
 
 // TokenResult is the result of PutToken and RevokeToken. It has the token as it is now stored.
 type TokenResult struct {
-	Token saltpeter.Token
+	Token model.Token
 }
 
 // LiftWindowResult is the result of LiftWindow, which cancels maintenance windows or pauses.
@@ -91,7 +91,7 @@ type LiftWindowResult struct {
 	// File is true if the configuration files keep a window with the same scope and name active.
 	File bool
 	// Ended holds the canceled windows. It is empty before Rules10.
-	Ended []saltpeter.Window `cbor:",omitempty" json:",omitempty"`
+	Ended []model.Window `cbor:",omitempty" json:",omitempty"`
 }
 
 // Retained is the result of Retain, which deletes old history. Snapshots store it as an array, so its fields must not

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var updateGolden = flag.Bool("update", false, "write golden files anew (codes.golden only grows)")
@@ -20,9 +20,9 @@ var updateGolden = flag.Bool("update", false, "write golden files anew (codes.go
 var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Origin: "unix socket", Request: "r-1"}
 
 func goldenCommands() []Command {
-	digest := saltpeter.DigestOf([]byte("definition"))
-	ref := saltpeter.TargetRef{Run: 9, Target: 3}
-	wrapper := saltpeter.WrapperInfo{
+	digest := model.DigestOf([]byte("definition"))
+	ref := model.TargetRef{Run: 9, Target: 3}
+	wrapper := model.WrapperInfo{
 		Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r",
 	}
 	return []Command{
@@ -32,37 +32,37 @@ func goldenCommands() []Command {
 			ID:          "p",
 			Part:        1,
 			Last:        true,
-			Jobs:        []saltpeter.JobDigest{{Name: "j", Digest: digest}},
+			Jobs:        []model.JobDigest{{Name: "j", Digest: digest}},
 			FilesDigest: "f",
 			Settings:    []byte("{}"),
-			Maintenance: saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}},
+			Maintenance: model.FileMaintenance{Global: true, Machines: []string{"m"}},
 		},
 		&ClaimRuns{
-			Claims: []saltpeter.Claim{
-				{Job: "j", Digest: digest, Tick: 1795392000, Skip: saltpeter.SkipMissed, Last: 1795392009,
+			Claims: []model.Claim{
+				{Job: "j", Digest: digest, Tick: 1795392000, Skip: model.SkipMissed, Last: 1795392009,
 					Count: 10, Cause: "tick"},
 			},
 		},
 		&StartRun{
-			Request: saltpeter.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"},
+			Request: model.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"},
 		},
 		&SetTargets{Run: 9, Attempt: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, Down: []int{1}},
 		&LaunchBatch{Run: 9, Batch: 1},
-		&StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
-		&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: wrapper, Ref: ref, Text: "held"}},
-		&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-			{Kind: saltpeter.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},
-			{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 3, Covers: 4},
-			{Kind: saltpeter.UpdateResult, Seq: 6, Code: 143, Signal: 15, Cause: saltpeter.EndKill, Text: "t"}}}}},
+		&StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: ref, Nonce: model.Nonce{1}, Ask: 2}},
+		&RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: ref, Text: "held"}},
+		&Report{Reports: []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: []model.Update{
+			{Kind: model.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},
+			{Kind: model.UpdateSkip, Seq: 2, Skipped: 3, Covers: 4},
+			{Kind: model.UpdateResult, Seq: 6, Code: 143, Signal: 15, Cause: model.EndKill, Text: "t"}}}}},
 		&EndTargets{
 			Run:  9,
-			Ends: []saltpeter.TargetEnd{{Target: 3, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "t"}},
+			Ends: []model.TargetEnd{{Target: 3, From: model.Launched, State: model.NotStarted, Text: "t"}},
 		},
-		&EndRun{Run: 9, State: saltpeter.RunNoTargets, Text: "t"},
+		&EndRun{Run: 9, State: model.RunNoTargets, Text: "t"},
 		&Kill{Run: 9, Machines: []string{"m"}},
 		&SetWindow{
-			Window: saltpeter.Window{
-				Scope:       saltpeter.ScopeJob,
+			Window: model.Window{
+				Scope:       model.ScopeJob,
 				Name:        "j",
 				Pause:       true,
 				File:        true,
@@ -73,16 +73,16 @@ func goldenCommands() []Command {
 				Reason:      "r",
 			},
 		},
-		&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
+		&LiftWindow{Scope: model.ScopeJob, Name: "j", Pause: true},
 		&Retain{Round: 4, Doubt: true},
 		&CompactOutput{From: 1, To: 2},
 		&SetNode{Node: NodeRecord{ID: "i", Name: "n", Version: "v", Commands: 20, Gateway: "wss://h", Files: "f"}},
 		&PullMarks{To: 1795392000},
 		&BeginEpoch{Epoch: 2, Reason: "r"},
 		&PutToken{
-			Token: saltpeter.Token{
+			Token: model.Token{
 				Name:          "ci",
-				Role:          saltpeter.RoleOperator,
+				Role:          model.RoleOperator,
 				Hash:          digest,
 				Actor:         "a",
 				Origin:        "o",
@@ -101,9 +101,9 @@ func goldenCommands() []Command {
 		&ExecuteBatch{Run: 9, Batch: 1},
 		&Rules1{},
 		&SetWindows{
-			Windows: []saltpeter.Window{
+			Windows: []model.Window{
 				{
-					Scope:       saltpeter.ScopeMachine,
+					Scope:       model.ScopeMachine,
 					Name:        "web-*",
 					Pattern:     true,
 					Planned:     true,
@@ -114,11 +114,11 @@ func goldenCommands() []Command {
 			},
 		},
 		&MaintainFiles{
-			On:  saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}, Groups: []string{"g"}},
-			Off: saltpeter.FileMaintenance{Jobs: []string{"j"}},
+			On:  model.FileMaintenance{Global: true, Machines: []string{"m"}, Groups: []string{"g"}},
+			Off: model.FileMaintenance{Jobs: []string{"j"}},
 		},
 		&MoveReader{
-			Reader: saltpeter.FeedReader{
+			Reader: model.FeedReader{
 				Name: "n", Next: 5, Millis: 1, Refused: 2, Refusal: "r", Dropped: 3, Problem: "p", Since: 4,
 			},
 		},
@@ -126,9 +126,9 @@ func goldenCommands() []Command {
 		&Rules2{},
 		&RetryRuns{Runs: []uint64{9, 10}},
 		&MarkLate{Runs: []uint64{9, 10}},
-		&SetAlerts{Alerts: []saltpeter.Alert{{Kind: saltpeter.AlertMaintenance, Name: "group db", Text: "t"}}},
+		&SetAlerts{Alerts: []model.Alert{{Kind: model.AlertMaintenance, Name: "group db", Text: "t"}}},
 		&Rules3{},
-		&RunCommand{Definition: []byte("{}"), Request: saltpeter.StartRequest{Job: "exec", Key: "k", Note: "n"}},
+		&RunCommand{Definition: []byte("{}"), Request: model.StartRequest{Job: "exec", Key: "k", Note: "n"}},
 		&Rules4{},
 		&PackOutput{Parts: []OutputPackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
 		&Rules5{},
@@ -142,7 +142,7 @@ func goldenCommands() []Command {
 		},
 		&Checkpoint{},
 		&SetUnreachedGateways{Machine: "m1", URLs: []string{"wss://b:8889", "wss://c:8889"}},
-		&Rules7{FailedStates: []failedSaltStates{{Ref: saltpeter.TargetRef{Run: 9, Target: 3}, Hashes: []uint32{7}}}},
+		&Rules7{FailedStates: []failedSaltStates{{Ref: model.TargetRef{Run: 9, Target: 3}, Hashes: []uint32{7}}}},
 		&Rules8{},
 		&Rules9{},
 		&SetVoters{Count: 3},
@@ -270,11 +270,11 @@ func TestDecodeRejectsUnknownCommands(t *testing.T) {
 // Every node must be able to decode whatever was encoded, including invalid UTF-8. Otherwise the cluster would halt.
 func TestCommandWithInvalidUTF8IsAccepted(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now += 1000
 	res := h.claim("j", t0+1)
-	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunLaunchFailed, Text: "stderr: \xff\xfe"})
-	if got := h.run(res.Run); got.State != saltpeter.RunLaunchFailed || got.Text != "stderr: \xff\xfe" {
+	h.applyAsLeader(&EndRun{Run: res.Run, State: model.RunLaunchFailed, Text: "stderr: \xff\xfe"})
+	if got := h.run(res.Run); got.State != model.RunLaunchFailed || got.Text != "stderr: \xff\xfe" {
 		t.Fatalf("run = %+v, want launch-failed with the text unchanged", got)
 	}
 	snap := snapshotBytes(t, h.store)

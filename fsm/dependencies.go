@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job can depend on other jobs. With the setting "after", it starts when they succeed. With "after_failure", it
@@ -113,9 +113,9 @@ func (a *applier) triggerOnFailureJobsOnce(r *run) {
 func (r *run) failedOnlyByRollback() (hasRefusal bool) {
 	for i := range r.numTargets() {
 		switch t := r.targetAt(i); {
-		case t.endReason() == saltpeter.ReasonRepeated:
+		case t.endReason() == model.ReasonRepeated:
 			hasRefusal = true
-		case t.isFailure() && t.State != saltpeter.Lost && t.endReason() != saltpeter.ReasonCanceled:
+		case t.isFailure() && t.State != model.Lost && t.endReason() != model.ReasonCanceled:
 			return false
 		}
 	}
@@ -145,7 +145,7 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 
 	next := a.newRun(j, def, a.env.Tick())
 	next.Parent = parentID
-	next.Cause = saltpeter.CauseAfter
+	next.Cause = model.CauseAfter
 	next.Actor = "schedule"
 	next.Origin = a.env.Origin
 	a.registerNewRun(j, next)

@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // dependentJob returns a job that starts after each success of job "j".
-func dependentJob(name string) *saltpeter.Job {
+func dependentJob(name string) *model.Job {
 	j := testJob(name)
 	j.After = "j"
 	return j
@@ -16,8 +16,8 @@ func dependentJob(name string) *saltpeter.Job {
 
 // parentRunIDs returns, for each run of the job that a dependency started, the ID of the run that triggered it.
 func (h *harness) parentRunIDs(name string) (parents []string) {
-	h.store.View().RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
-		if r.Cause == saltpeter.CauseAfter {
+	h.store.View().RunsOfJob(name, 0, func(r *model.Run) bool {
+		if r.Cause == model.CauseAfter {
 			parents = append(parents, r.Parent)
 		}
 		return true
@@ -27,7 +27,7 @@ func (h *harness) parentRunIDs(name string) (parents []string) {
 
 func TestSuccessStartsDependentJobs(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), dependentJob("c"), testJob("j"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), dependentJob("c"), testJob("j"))
 
 	h.runToEnd("j", 1)
 	if got := h.parentRunIDs("b"); got != nil {
@@ -40,12 +40,12 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 			t.Errorf("%s was started after %v, want %s", name, got, okRun.ID)
 		}
 	}
-	if r := h.jobStatus("b").LastRun; r.State != saltpeter.RunClaimed || r.Tick != 0 || r.Actor != "schedule" {
+	if r := h.jobStatus("b").LastRun; r.State != model.RunClaimed || r.Tick != 0 || r.Actor != "schedule" {
 		t.Errorf("dependent run = %+v, want it claimed by the schedule without a tick", r)
 	}
 
 	h.runToEnd("j", 0)
-	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap ||
+	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != model.SkipOverlap ||
 		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " is still running; due after j_") {
 		t.Errorf("skips = %+v, want one overlap skip naming the active and the triggering run", got)
 	}
@@ -54,12 +54,12 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 // Dependencies are rebuilt when a snapshot is loaded, and disappear when they are removed from the configuration.
 func TestDependenciesFollowConfiguration(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil || len(s.dependents.onSuccess["j"]) != 1 {
 		t.Errorf("dependents = %v, err = %v; want one job that follows j", s.dependents, err)
 	}
-	h.configure(saltpeter.DefaultSettings(), testJob("b"), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("b"), testJob("j"))
 	h.runToEnd("j", 0)
 	if got := h.parentRunIDs("b"); got != nil {
 		t.Errorf("b started after %v, want no start", got)
@@ -67,12 +67,12 @@ func TestDependenciesFollowConfiguration(t *testing.T) {
 }
 
 func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
-	for want, win := range map[saltpeter.SkipReason]saltpeter.Window{
-		saltpeter.SkipMaintenance: {Scope: saltpeter.ScopeJob, Name: "b"},
-		saltpeter.SkipPaused:      {Scope: saltpeter.ScopeJob, Name: "b", Pause: true},
+	for want, win := range map[model.SkipReason]model.Window{
+		model.SkipMaintenance: {Scope: model.ScopeJob, Name: "b"},
+		model.SkipPaused:      {Scope: model.ScopeJob, Name: "b", Pause: true},
 	} {
 		h := newHarness(t)
-		h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
+		h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 		h.apply(&SetWindow{Window: win})
 		h.runToEnd("j", 0)
 		if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != want || h.parentRunIDs("b") != nil {
@@ -81,13 +81,13 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 	}
 
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 	num := h.apply(&StartRun{
-		Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
+		Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
 	}).(RunStarted).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
-	if got := h.parentRunIDs("b"); got != nil || h.run(num).State != saltpeter.RunOK {
+	if got := h.parentRunIDs("b"); got != nil || h.run(num).State != model.RunOK {
 		t.Errorf("b started after %v, want no start after an ok manual run on one machine", got)
 	}
 }
@@ -97,7 +97,7 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+	h.configure(model.DefaultSettings(), dependentJob("b"), j)
 
 	_, launch := h.launchRun("j", t0+1, "a", "c")
 	h.endTargets(launch, 0, 1)
@@ -109,7 +109,7 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	}
 
 	h = newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a")
 	h.endTargets(launch, asLost)
 	if got := h.parentRunIDs("b"); got != nil {

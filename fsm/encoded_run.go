@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The history can hold millions of finished runs, so they are stored in a compact encoding. It has these parts:
@@ -70,7 +70,7 @@ func appendEncodedRun(b []byte, r *run, table *stringTable) []byte {
 	rest.Actor = ""
 	rest.Origin = ""
 	rest.Cause = ""
-	rest.Digest = saltpeter.Digest{}
+	rest.Digest = model.Digest{}
 	rest.Num = 0
 	rest.gen = 0
 	rest.pages = nil

@@ -8,9 +8,9 @@ import (
 	"unique"
 	"weak"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm/internal/column"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // A target is one machine's part in a run. The targets of a finished run are stored by column: first the states of all
@@ -271,7 +271,7 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 
 	symbol := r.packed.symbols[c.hosts.At(i)]
 	t := target{machine: symbol.text, host: symbol.host, targetStatus: targetStatus{
-		State:          saltpeter.TargetState(v[colState]),
+		State:          model.TargetState(v[colState]),
 		Flags:          targetFlags(v[colFlags]),
 		Code:           int32(v[colCode]),
 		Signal:         uint8(v[colSignal]),
@@ -292,7 +292,7 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 		t.Text = string(c.texts[v[colText]-1])
 	}
 	if v[colNonce] > 0 {
-		t.nonce = new(saltpeter.Nonce)
+		t.nonce = new(model.Nonce)
 		copy(t.nonce[:], c.texts[v[colNonce]-1])
 	}
 	return t
@@ -365,7 +365,7 @@ func (r *run) decodeTargetsInPlace() {
 	}
 
 	r.packed = nil
-	r.Counts = saltpeter.Counts{} // addTargetPage counts the targets again
+	r.Counts = model.Counts{} // addTargetPage counts the targets again
 	for part := range slices.Chunk(targets, pageSize) {
 		r.addTargetPage(part)
 	}
@@ -395,7 +395,7 @@ func (r *run) validateEncodedTargets(packed []byte, symbolCount int) error {
 
 	// Compute the totals from the targets, and compare them with the run's. CountValues reports values together with
 	// the number of targets that have them.
-	var counts saltpeter.Counts
+	var counts model.Counts
 	var assumed int
 	var stored uint64
 	c.cols[colState].CountValues(n, func(state uint64, count int) { counts[state] += uint32(count) })

@@ -5,11 +5,11 @@ import (
 	"math"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // executeRun claims a run of job "j" and launches its first batch with ExecuteBatch, that is, without a wrapper.
-func (h *harness) executeRun(tick int64, machines ...string) (*saltpeter.Run, *saltpeter.Launch) {
+func (h *harness) executeRun(tick int64, machines ...string) (*model.Run, *model.Launch) {
 	h.t.Helper()
 	h.now = max(h.now, tick*1000)
 	num := h.claim("j", tick).Run
@@ -20,16 +20,16 @@ func (h *harness) executeRun(tick int64, machines ...string) (*saltpeter.Run, *s
 
 // reportExecution sends updates for target i of a launch that runs without a wrapper.
 func (h *harness) reportExecution(
-	launch *saltpeter.Launch, i int, updates ...saltpeter.Update,
-) saltpeter.ReportResponse {
+	launch *model.Launch, i int, updates ...model.Update,
+) model.ReportResponse {
 	h.t.Helper()
-	rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.WrapperlessNonce(launch.ID), Updates: updates}
-	return h.apply(&Report{Reports: []saltpeter.Report{rep}}).(ReportResult).Answers[0]
+	rep := model.Report{Ref: targetRef(launch, i), Nonce: model.WrapperlessNonce(launch.ID), Updates: updates}
+	return h.apply(&Report{Reports: []model.Report{rep}}).(ReportResult).Answers[0]
 }
 
 func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.executeRun(t0+1, "a", "b")
 	if got := h.applyAsLeader(&ExecuteBatch{Run: r.Num}).(BatchLaunched); got.Launch == nil ||
@@ -37,15 +37,15 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 		t.Fatalf("repeated ExecuteBatch = %+v, want the same launch and one batch", got)
 	}
 	for i := range 2 {
-		if got := h.target(targetRef(launch, i)); got.State != saltpeter.Granted || got.GrantedMillis == 0 ||
-			got.Nonce != saltpeter.WrapperlessNonce(launch.ID) {
+		if got := h.target(targetRef(launch, i)); got.State != model.Granted || got.GrantedMillis == 0 ||
+			got.Nonce != model.WrapperlessNonce(launch.ID) {
 			t.Fatalf("target = %+v, want it granted with the wrapperless nonce", got)
 		}
 	}
 
 	// No wrapper gets a grant for such a target, even if it presents the execution's own nonce.
 	forged := newGrantRequest(launch, 0, 1)
-	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.WrapperlessNonce(launch.ID)} {
+	for _, nonce := range []model.Nonce{{1}, model.WrapperlessNonce(launch.ID)} {
 		forged.Nonce = nonce
 		if h.apply(&StartTarget{Ask: forged}).(GrantResult).Granted {
 			t.Errorf("StartTarget with forged nonce %x was granted", nonce)
@@ -59,7 +59,7 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
 		t.Errorf("second result: response = %+v, want Done and Next = 3", resp)
 	}
-	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != 3 || got.Stored != 2 ||
+	if got := h.target(targetRef(launch, 0)); got.State != model.Failed || got.Code != 3 || got.Stored != 2 ||
 		got.Presumed {
 		t.Errorf("target = %+v, want a confirmed failure with code 3 and 2 bytes stored", got)
 	}
@@ -72,43 +72,43 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 		name     string
 		started  bool
 		killed   bool
-		to       saltpeter.TargetState
+		to       model.TargetState
 		accepted bool
 	}{
-		{"granted is lost", false, false, saltpeter.Lost, true},
-		{"started is lost", true, false, saltpeter.Lost, true},
-		{"started, timeout", true, false, saltpeter.TimedOut, true},
-		{"granted, timeout", false, false, saltpeter.TimedOut, false},
-		{"granted, killed", false, true, saltpeter.Killed, true},
-		{"started, killed", true, true, saltpeter.Killed, true},
-		{"killed by nobody", true, false, saltpeter.Killed, false},
-		{"not started", false, false, saltpeter.NotStarted, false},
-		{"ok", true, false, saltpeter.OK, false},
+		{"granted is lost", false, false, model.Lost, true},
+		{"started is lost", true, false, model.Lost, true},
+		{"started, timeout", true, false, model.TimedOut, true},
+		{"granted, timeout", false, false, model.TimedOut, false},
+		{"granted, killed", false, true, model.Killed, true},
+		{"started, killed", true, true, model.Killed, true},
+		{"killed by nobody", true, false, model.Killed, false},
+		{"not started", false, false, model.NotStarted, false},
+		{"ok", true, false, model.OK, false},
 	}
 
 	for _, test := range tests {
 		for _, useWrapper := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s,wrapper=%t", test.name, useWrapper), func(t *testing.T) {
 				h := newHarness(t)
-				h.configure(saltpeter.DefaultSettings(), testJob("j"))
+				h.configure(model.DefaultSettings(), testJob("j"))
 
-				var launch *saltpeter.Launch
-				nonce, from := saltpeter.Nonce{1}, saltpeter.Granted
+				var launch *model.Launch
+				nonce, from := model.Nonce{1}, model.Granted
 				if useWrapper {
 					_, launch = h.launchRun("j", t0+1, "a")
 					h.requestGrant(launch, 0, 1)
 				} else {
 					_, launch = h.executeRun(t0+1, "a")
-					nonce = saltpeter.WrapperlessNonce(launch.ID)
+					nonce = model.WrapperlessNonce(launch.ID)
 				}
 				if test.started {
-					from = saltpeter.Started
+					from = model.Started
 					h.apply(&Report{
-						Reports: []saltpeter.Report{
+						Reports: []model.Report{
 							{
 								Ref:     targetRef(launch, 0),
 								Nonce:   nonce,
-								Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+								Updates: []model.Update{{Kind: model.UpdateStarted}},
 							},
 						},
 					})
@@ -119,10 +119,10 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 
 				h.applyAsLeader(&EndTargets{
 					Run:  launch.Run,
-					Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: test.to, Text: "silent"}},
+					Ends: []model.TargetEnd{{Target: 0, From: from, State: test.to, Text: "silent"}},
 				})
 
-				want := test.accepted && (!useWrapper || test.to == saltpeter.Lost)
+				want := test.accepted && (!useWrapper || test.to == model.Lost)
 				got := h.target(targetRef(launch, 0))
 				if (got.State == test.to && got.Presumed) != want || (!want && got.State != from) {
 					t.Errorf("target = %+v, want an assumed result if allowed, else no change", got)
@@ -132,7 +132,7 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 					return
 				}
 				h.reportExecution(launch, 0, resultUpdate(1, 0))
-				if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.Presumed || !got.Replaced {
+				if got := h.target(targetRef(launch, 0)); got.State != model.OK || got.Presumed || !got.Replaced {
 					t.Errorf("after a result: target = %+v, want the assumed result replaced by ok", got)
 				}
 			})
@@ -142,17 +142,17 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 
 func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 1) * 1000
 	num := h.claim("j", t0+1).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b"}}))
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a"}})
 	if launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch; launch == nil ||
 		len(launch.Machines) != 1 || launch.Machines[0] != "b" {
 		t.Errorf("launch = %+v, want only machine b", launch)
 	}
 	batch := h.run(num).Batches[0]
-	h.reportExecution(&saltpeter.Launch{ID: batch.Launch, Run: num, Targets: batch.Targets}, 0, resultUpdate(1, 0))
+	h.reportExecution(&model.Launch{ID: batch.Launch, Run: num, Targets: batch.Targets}, 0, resultUpdate(1, 0))
 	h.now += 1000
 	num = h.claim("j", t0+2).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"b"}}))
@@ -164,8 +164,8 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 
 // Under Rules5, a command without a wrapper starts when it is published, not when the leader first learns about it.
 func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
-	started := func(delayMillis uint64) saltpeter.Update {
-		return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
+	started := func(delayMillis uint64) model.Update {
+		return model.Update{Kind: model.UpdateStarted, AtMillis: delayMillis}
 	}
 	const reportedAfterMillis = 5000
 
@@ -173,7 +173,7 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 		name            string
 		rules           Command
 		assumedLost     bool
-		first           saltpeter.Update
+		first           model.Update
 		wantAfterMillis int64
 	}{
 		{"result", NewestRules(), false, resultUpdate(1, 0), 0},
@@ -188,13 +188,13 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithRules(t, test.rules)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			_, launch := h.executeRun(t0+1, "a")
 			h.now += reportedAfterMillis
 			if test.assumedLost {
-				lost := saltpeter.TargetEnd{From: saltpeter.Granted, State: saltpeter.Lost}
-				h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{lost}})
+				lost := model.TargetEnd{From: model.Granted, State: model.Lost}
+				h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []model.TargetEnd{lost}})
 			}
 			h.reportExecution(launch, 0, test.first)
 			got := h.target(targetRef(launch, 0))
@@ -209,10 +209,10 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 func TestWindowsExitCodesAreStored(t *testing.T) {
 	for _, code := range []int{256, 3010, -1073741819} {
 		h := newHarness(t)
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		_, launch := h.executeRun(t0+1, "a")
 		h.reportExecution(launch, 0, resultUpdate(1, code))
-		if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != code {
+		if got := h.target(targetRef(launch, 0)); got.State != model.Failed || got.Code != code {
 			t.Errorf("target = %+v, want failed with code %d", got, code)
 		}
 	}

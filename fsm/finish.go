@@ -3,7 +3,7 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A run finishes when all of its targets have ended. That decides the run's outcome, and whether it is retried. A
@@ -12,7 +12,7 @@ import (
 
 // finishRunIfDone finishes r if all of its targets have ended. Call it after ending any of r's targets.
 func (a *applier) finishRunIfDone(r *run) {
-	if r.State != saltpeter.RunRunning {
+	if r.State != model.RunRunning {
 		return
 	}
 	if r.Counts.Unfinished() == 0 {
@@ -26,7 +26,7 @@ func (a *applier) finishRunIfDone(r *run) {
 }
 
 // finishRun puts r into a final state. It then records the results in its start, plans a retry, and starts queued runs.
-func (a *applier) finishRun(r *run, state saltpeter.RunState) {
+func (a *applier) finishRun(r *run, state model.RunState) {
 	s := a.s
 	a.markRunFinished(r, state)
 	defer a.releaseQueuedRuns(r) // the last step on both return paths
@@ -41,15 +41,15 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	}
 	r.SaltStateLines = nil // the start has them now
 	event := a.announceFinishedRun(r)
-	event.Success = saltpeter.SuccessDecidedLater
+	event.Success = model.SuccessDecidedLater
 	a.emitRunEvent(r, event)
 }
 
 // announceFinishedRun emits the events that precede the one about r's end, and returns that one.
-func (a *applier) announceFinishedRun(r *run) saltpeter.Event {
-	if r.State == saltpeter.RunNoTargets {
+func (a *applier) announceFinishedRun(r *run) model.Event {
+	if r.State == model.RunNoTargets {
 		r.Text = cmp.Or(r.Text, a.s.describeWhyNoMachineRan(r))
-		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
+		a.emitRunEvent(r, model.Event{Type: model.EventNoTargets, Text: r.Text})
 	}
 	a.markRunChanged(r.Num)
 	a.emitRunOutputEvent(r)
@@ -58,9 +58,9 @@ func (a *applier) announceFinishedRun(r *run) saltpeter.Event {
 }
 
 // markRunFinished sets r's final state and end time, and updates the indexes and resource queues that refer to r.
-func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
+func (a *applier) markRunFinished(r *run, state model.RunState) {
 	r.EndedMillis = a.env.Millis
-	if r.State == saltpeter.RunRunning && a.s.usesReportedDurations() {
+	if r.State == model.RunRunning && a.s.usesReportedDurations() {
 		r.EndedMillis = min(r.EndedMillis, r.lastTargetEndMillis()) // the results may have had to wait
 	}
 	r.State = state
@@ -120,14 +120,14 @@ func (a *applier) updateJobAfterRun(j *job, r *run) {
 	}
 }
 
-func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
+func newRunFinishedEvent(r *run, state model.RunState) model.Event {
 	counts := r.CumulativeCounts()
-	event := saltpeter.Event{
-		Type:    saltpeter.EventRunFinished,
+	event := model.Event{
+		Type:    model.EventRunFinished,
 		State:   state.String(),
 		Text:    r.Text,
-		Code:    boolToInt(state != saltpeter.RunOK),
-		OK:      int(counts[saltpeter.OK]),
+		Code:    boolToInt(state != model.RunOK),
+		OK:      int(counts[model.OK]),
 		Counted: counts.Counted() - r.Ignored,
 	}
 	if r.awaitsRetry() {
@@ -138,7 +138,7 @@ func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
 
 // describeWhyNoMachineRan returns a message for users that explains why r's command did not run on any machine.
 func (s *state) describeWhyNoMachineRan(r *run) string {
-	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
+	allUnmatched := r.Counts[model.Unmatched] == r.numTargets()
 	// Selected is the number of machines that were picked to run the command. A limit comes from number_of_targets.
 	pickedWithLimit := r.Selected > 0 && s.targetLimit(r, s.definitionOfRun(r)) > 0
 
@@ -149,15 +149,15 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 		return "the job's targets no longer match its machines"
 	case allUnmatched:
 		return s.wordingForClusterVersion(noneMatchedOwnDataText)
-	case r.Counts[saltpeter.Unreachable] > 0:
+	case r.Counts[model.Unreachable] > 0:
 		return "the machines to catch up on were unreachable again"
-	case r.Counts[saltpeter.Unmatched] > 0:
+	case r.Counts[model.Unmatched] > 0:
 		return "no machine that matched could take part"
-	case r.Counts[saltpeter.InMaintenance] == 0: // overlap is the only other reason to skip a machine
+	case r.Counts[model.InMaintenance] == 0: // overlap is the only other reason to skip a machine
 		return "the job still runs on every machine that matched"
 	case pickedWithLimit && s.rulesActive(usesRevisedWording):
 		return "every machine that was picked has entered maintenance"
-	case r.Counts[saltpeter.Overlapping] > 0:
+	case r.Counts[model.Overlapping] > 0:
 		return "every machine that matched is under maintenance, or the job still runs there"
 	default:
 		return "every machine that matched is under maintenance"
@@ -171,7 +171,7 @@ func (a *applier) recomputeOutcome(r *run) {
 		return
 	}
 	r.State = a.decideFinalRunState(r) // also updates r.Text and r.Ignored
-	if r.State == saltpeter.RunOK && r.awaitsRetry() {
+	if r.State == model.RunOK && r.awaitsRetry() {
 		a.cancelRetry(r, lateSuccessText.current)
 	}
 	if j := a.s.mutableJob(r.Job); j != nil {
@@ -188,7 +188,7 @@ func (a *applier) recomputeOutcome(r *run) {
 // two runs are the last to be deleted when the job's history is trimmed.
 func (j *job) recordLatestOutcome(r *run) {
 	// A late result can change r's outcome, so r may have been recorded as the opposite before.
-	if r.State == saltpeter.RunOK {
+	if r.State == model.RunOK {
 		j.LastOK = max(j.LastOK, r.Num)
 		if j.LastFail == r.Num {
 			j.LastFail = 0

@@ -3,7 +3,7 @@ package fsm
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // An end reason is a code that says why a run or a target ended, for example because it was too late to start. Programs
@@ -20,7 +20,7 @@ const (
 const endReasonShift = 8
 
 // setTargetEndReason records why t ended, and replaces any earlier reason.
-func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
+func (s *state) setTargetEndReason(t *target, reason model.EndReason) {
 	// Clusters that haven't activated Rules5 record no reason.
 	if !s.rulesActive(recordsEndReasons) {
 		return
@@ -32,7 +32,7 @@ func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 
 // setRunEndReason records why the run r is ending before it has any targets. The text argument explains the reason to
 // users.
-func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
+func (s *state) setRunEndReason(r *run, reason model.EndReason, text string) {
 	r.Text = text
 	// Clusters that haven't activated Rules5 store only the text.
 	if s.rulesActive(recordsEndReasons) {
@@ -41,8 +41,8 @@ func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string)
 }
 
 // endReason returns why the target ended, or 0 if no reason is known.
-func (t *target) endReason() saltpeter.EndReason {
-	if reason := saltpeter.EndReason(t.Flags >> endReasonShift); reason != 0 {
+func (t *target) endReason() model.EndReason {
+	if reason := model.EndReason(t.Flags >> endReasonShift); reason != 0 {
 		return reason
 	}
 	return t.inferLegacyEndReason()
@@ -50,18 +50,18 @@ func (t *target) endReason() saltpeter.EndReason {
 
 // inferLegacyEndReason infers why a target ended, using the target's text and state. It is needed because older
 // versions did not store the reason.
-func (t *target) inferLegacyEndReason() saltpeter.EndReason {
+func (t *target) inferLegacyEndReason() model.EndReason {
 	switch {
 	case t.Text == restoredText:
-		return saltpeter.ReasonRestored
+		return model.ReasonRestored
 	case t.Text == notMatchedText:
-		return saltpeter.ReasonNotMatched
-	case t.State != saltpeter.NotStarted:
+		return model.ReasonNotMatched
+	case t.State != model.NotStarted:
 		return 0
 	case t.hasFlag(flagDone): // the wrapper itself reported that it did not start the command
-		return saltpeter.ReasonDeclined
+		return model.ReasonDeclined
 	case strings.HasSuffix(t.Text, "(start_within)"):
-		return saltpeter.ReasonTooLate
+		return model.ReasonTooLate
 	default:
 		return 0
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -15,29 +15,29 @@ func (h *harness) reloadedView(t *testing.T) *View {
 }
 
 func TestTargetEndReason(t *testing.T) {
-	late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: "within 1m (start_within)"}
+	late := model.TargetEnd{From: model.Waiting, State: model.NotStarted, Text: "within 1m (start_within)"}
 	tests := []struct {
-		want      saltpeter.EndReason
+		want      model.EndReason
 		endTarget func(h *harness) (run uint64)
 	}{
-		{saltpeter.ReasonNotMatched, func(h *harness) uint64 {
+		{model.ReasonNotMatched, func(h *harness) uint64 {
 			return h.startOn([]string{"m1"}, "m2")
 		}},
-		{saltpeter.ReasonTooLate, func(h *harness) uint64 {
+		{model.ReasonTooLate, func(h *harness) uint64 {
 			run := h.startOn(nil, "m1")
 			h.now += time.Hour.Milliseconds()
-			h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
+			h.applyAsLeader(&EndTargets{Run: run, Ends: []model.TargetEnd{late}})
 			return run
 		}},
-		{saltpeter.ReasonRestored, func(h *harness) uint64 {
+		{model.ReasonRestored, func(h *harness) uint64 {
 			run := h.startOn(nil, "m1")
 			h.apply(&BeginEpoch{Epoch: h.store.state.Epoch + 1})
 			return run
 		}},
-		{saltpeter.ReasonDeclined, func(h *harness) uint64 {
+		{model.ReasonDeclined, func(h *harness) uint64 {
 			launch := h.launchNext(h.startOn(nil, "m1"))
 			h.requestGrant(launch, 0, 1)
-			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: "no such user"})
+			h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateDeclined, Text: "no such user"})
 			return launch.Run
 		}},
 	}
@@ -47,7 +47,7 @@ func TestTargetEndReason(t *testing.T) {
 			forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 				j := testJob("j")
 				j.StartWithin = time.Minute
-				h.configure(saltpeter.DefaultSettings(), j)
+				h.configure(model.DefaultSettings(), j)
 
 				run := test.endTarget(h)
 				got, _ := h.reloadedView(t).FindTarget(run, "m1")
@@ -66,12 +66,12 @@ func TestTargetEndReason(t *testing.T) {
 
 func TestLateResultClearsEndReason(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	launch := h.launchNext(h.startOn(nil, "m1"))
 	h.requestGrant(launch, 0, 1)
 	h.apply(&BeginEpoch{Epoch: h.store.state.Epoch + 1})
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.EndReason != 0 {
+	if got := h.target(targetRef(launch, 0)); got.State != model.OK || got.EndReason != 0 {
 		t.Errorf("got %+v, want ok without a reason", got)
 	}
 }
@@ -79,12 +79,12 @@ func TestLateResultClearsEndReason(t *testing.T) {
 func TestQueuedRunEndsTooLate(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		j := testJob("j")
-		j.Queue = saltpeter.QueueWait
-		h.configure(saltpeter.DefaultSettings(), j)
+		j.Queue = model.QueueWait
+		h.configure(model.DefaultSettings(), j)
 		h.launchNext(h.startOn(nil, "m1"))
 		queued := h.startOn(nil, "m1")
-		h.applyAsLeader(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
-		if got, _ := h.reloadedView(t).Run(queued); (got.EndReason == saltpeter.ReasonTooLate) != isRules5 {
+		h.applyAsLeader(&EndRun{Run: queued, State: model.RunLaunchFailed})
+		if got, _ := h.reloadedView(t).Run(queued); (got.EndReason == model.ReasonTooLate) != isRules5 {
 			t.Errorf("EndReason = %q, want ReasonTooLate under Rules5 only", got.EndReason)
 		}
 	})
@@ -92,7 +92,7 @@ func TestQueuedRunEndsTooLate(t *testing.T) {
 
 func TestSkipRecordsBlockingRun(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		active, _ := h.launchRun("j", t0+1, "m1")
 		h.now = (t0 + 2) * 1000
 		h.claim("j", t0+2)
@@ -105,7 +105,7 @@ func TestSkipRecordsBlockingRun(t *testing.T) {
 
 func TestWindowEventHoldsWindow(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}}))
+		mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m1"}}))
 		events := h.events()
 		w := events[len(events)-1].Window
 		if (w != nil) != isRules5 || (w != nil && w.Name != "m1") {

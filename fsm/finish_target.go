@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // A target is one machine's part in a run. It normally ends when the machine reports its result. If the machine falls
 // silent, the leader ends the target with an assumed result instead. The machine may come back later, and its actual
@@ -8,12 +8,12 @@ import "github.com/syscollective/saltpeter"
 
 // targetResult is a result that is about to be recorded for a target.
 type targetResult struct {
-	state saltpeter.TargetState
+	state model.TargetState
 	// code is the command's exit code. It is used only if state is Failed.
 	code   int
 	signal int
 	text   string
-	reason saltpeter.EndReason
+	reason model.EndReason
 	// assumed is true if the leader inferred the result, because the machine reported none.
 	assumed bool
 	// final is true if the machine's wrapper will send no further updates. It is stored as flagDone.
@@ -21,8 +21,8 @@ type targetResult struct {
 }
 
 // notStartedResult returns the result of a target on which the command will not be started.
-func notStartedResult(reason saltpeter.EndReason, text string) targetResult {
-	return targetResult{state: saltpeter.NotStarted, reason: reason, text: text}
+func notStartedResult(reason model.EndReason, text string) targetResult {
+	return targetResult{state: model.NotStarted, reason: reason, text: text}
 }
 
 // endTarget records the result of target i, unless the target's current state does not allow that result. It does not
@@ -59,7 +59,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	const stillRunning = false
 	a.setReconnected(r, t, stillRunning)
 	a.updateLostHolder(r, i)
-	if t.State == saltpeter.OK && !a.s.usesStarts() {
+	if t.State == model.OK && !a.s.usesStarts() {
 		a.s.clearMachineFailure(r.Job, t.machineName(), r.Num)
 	}
 	if r.State.Final() && a.s.usesStarts() {
@@ -78,7 +78,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 
 // setTargetState changes the state of target i, and returns the target. It also updates the run's counts and resource
 // usage. The caller must have checked that the change is allowed.
-func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetState) *target {
+func (a *applier) setTargetState(r *run, i uint32, newState model.TargetState) *target {
 	t := r.mutableTarget(i)
 	oldState := t.State
 	heldSlotsBefore := t.holdsResourceSlots()
@@ -88,7 +88,7 @@ func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetStat
 	t.State = newState
 
 	// Granted means that the machine may start the command. It then no longer has to make up for a run that it missed.
-	if newState == saltpeter.Granted {
+	if newState == model.Granted {
 		a.s.removeCatchUpMachine(r.Job, t.machineName())
 	}
 	a.updateResourceUsage(r, t, oldState, heldSlotsBefore)
@@ -100,12 +100,12 @@ func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetStat
 // because the machine never reported one, the method also increments r.assumedCount.
 func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResult) {
 	t.Code = int32(result.state.Code()) // each state has a standard code, such as 124 for TimedOut
-	if result.state == saltpeter.Failed {
+	if result.state == model.Failed {
 		t.Code = int32(result.code)
 	}
 	t.Signal = uint8(result.signal)
-	if result.state == saltpeter.Killed && result.reason == 0 && a.s.definitionOfRun(r).Reboot != nil {
-		result.reason = saltpeter.ReasonRolloutKilled
+	if result.state == model.Killed && result.reason == 0 && a.s.definitionOfRun(r).Reboot != nil {
+		result.reason = model.ReasonRolloutKilled
 	}
 	a.s.setTargetEndReason(t, result.reason)
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A user or token can be limited to the jobs of certain groups. Each command lists those groups in Envelope.Groups, and
@@ -23,7 +23,7 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 
 // newForbiddenRefusal returns a refusal that names the requester's groups, followed by the formatted reason.
 func (a *applier) newForbiddenRefusal(format string, args ...any) *Refusal {
-	refusal := newRefusal(saltpeter.CodeForbidden, format, args...)
+	refusal := newRefusal(model.CodeForbidden, format, args...)
 	actor := cmp.Or(a.env.Actor, "the caller")
 	refusal.Message = actor + " may act on jobs of " + formatGroups(a.env.Groups) + " only, and " + refusal.Message
 	return refusal.withHint("ask somebody with the role operator for all groups, or an admin for another token")
@@ -38,7 +38,7 @@ func formatGroups(groups []string) string {
 
 // checkWindowAccess rejects a maintenance window or pause that could affect jobs outside the requester's permitted
 // groups. Wildcard patterns require access to all groups.
-func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
+func (a *applier) checkWindowAccess(w *model.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
 		return a.newForbiddenRefusal("%q may match machines of other groups", w.Name)
 	}
@@ -48,20 +48,20 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 // checkScopeAccess checks that the requester may act on every job in a scope, such as a machine or a job group. Some
 // requesters are limited to certain job groups. They can't use a scope that might ever include a job from another
 // group.
-func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
+func (a *applier) checkScopeAccess(scope model.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil
 	}
 	switch scope {
-	case saltpeter.ScopeGroup:
+	case model.ScopeGroup:
 		return a.checkGroupAccess("this", name) // the message reads "this is in group NAME"
-	case saltpeter.ScopeJob:
+	case model.ScopeJob:
 		j, ok := a.s.jobs.Get(name)
 		if !ok {
-			return newRefusal(saltpeter.CodeNotFound, "job %q not found", name)
+			return newRefusal(model.CodeNotFound, "job %q not found", name)
 		}
 		return a.checkGroupAccess("job "+name, j.Group)
-	case saltpeter.ScopeMachine:
+	case model.ScopeMachine:
 		return a.newForbiddenRefusal("jobs of other groups run on %s too", name)
 	default:
 		return a.newForbiddenRefusal("this covers all jobs")

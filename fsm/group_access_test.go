@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // An actor that is limited to groups can start, kill, pause and set maintenance only for the jobs of those groups. The
@@ -14,12 +14,12 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 	own, foreign := testJob("own"), testJob("foreign")
 	own.Group, foreign.Group = "db", "web"
 	own.AllowOverlap, foreign.AllowOverlap = true, true
-	h.configure(saltpeter.DefaultSettings(), foreign, own)
+	h.configure(model.DefaultSettings(), foreign, own)
 
 	ownRun, _ := h.launchRun("own", t0+1, "a")
 	foreignRun, _ := h.launchRun("foreign", t0+1, "a")
-	window := func(scope saltpeter.Scope, name string, pause bool) Command {
-		return &SetWindow{Window: saltpeter.Window{Scope: scope, Name: name, Pause: pause}}
+	window := func(scope model.Scope, name string, pause bool) Command {
+		return &SetWindow{Window: model.Window{Scope: scope, Name: name, Pause: pause}}
 	}
 	env := h.envelope()
 	env.Groups = []string{"ops", "db"}
@@ -29,35 +29,35 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 		cmd          Command
 		wantRejected bool
 	}{
-		{"start", &StartRun{Request: saltpeter.StartRequest{Job: "own", Key: "1"}}, false},
-		{"start another's", &StartRun{Request: saltpeter.StartRequest{Job: "foreign", Key: "2"}}, true},
+		{"start", &StartRun{Request: model.StartRequest{Job: "own", Key: "1"}}, false},
+		{"start another's", &StartRun{Request: model.StartRequest{Job: "foreign", Key: "2"}}, true},
 		{"kill", &Kill{Run: ownRun.Num}, false},
 		{"kill another's", &Kill{Run: foreignRun.Num}, true},
 		{"kill a machine of another", &Kill{Run: foreignRun.Num, Machines: []string{"a"}}, true},
-		{"pause", window(saltpeter.ScopeJob, "own", true), false},
-		{"pause another's", window(saltpeter.ScopeJob, "foreign", true), true},
-		{"resume another's", &LiftWindow{Scope: saltpeter.ScopeJob, Name: "foreign", Pause: true}, true},
-		{"hold a job", window(saltpeter.ScopeJob, "own", false), false},
-		{"hold its group", window(saltpeter.ScopeGroup, "db", false), false},
-		{"hold another group", window(saltpeter.ScopeGroup, "web", false), true},
-		{"release another group", &LiftWindow{Scope: saltpeter.ScopeGroup, Name: "web"}, true},
+		{"pause", window(model.ScopeJob, "own", true), false},
+		{"pause another's", window(model.ScopeJob, "foreign", true), true},
+		{"resume another's", &LiftWindow{Scope: model.ScopeJob, Name: "foreign", Pause: true}, true},
+		{"hold a job", window(model.ScopeJob, "own", false), false},
+		{"hold its group", window(model.ScopeGroup, "db", false), false},
+		{"hold another group", window(model.ScopeGroup, "web", false), true},
+		{"release another group", &LiftWindow{Scope: model.ScopeGroup, Name: "web"}, true},
 		{"hold its jobs by a pattern", &SetWindows{
-			Windows: []saltpeter.Window{{Scope: saltpeter.ScopeJob, Name: "ow*", Pattern: true}},
+			Windows: []model.Window{{Scope: model.ScopeJob, Name: "ow*", Pattern: true}},
 		}, true},
 		{"hold both", &SetWindows{
-			Windows: []saltpeter.Window{
-				{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "web"},
+			Windows: []model.Window{
+				{Scope: model.ScopeJob, Name: "own"}, {Scope: model.ScopeGroup, Name: "web"},
 			},
 		}, true},
 		{"hold its own at once", &SetWindows{
-			Windows: []saltpeter.Window{
-				{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "db"},
+			Windows: []model.Window{
+				{Scope: model.ScopeJob, Name: "own"}, {Scope: model.ScopeGroup, Name: "db"},
 			},
 		}, false},
-		{"hold a machine", window(saltpeter.ScopeMachine, "a", false), true},
-		{"release a machine", &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a"}, true},
-		{"hold everything", window(saltpeter.ScopeAll, "", false), true},
-		{"release everything", &LiftWindow{Scope: saltpeter.ScopeAll}, true},
+		{"hold a machine", window(model.ScopeMachine, "a", false), true},
+		{"release a machine", &LiftWindow{Scope: model.ScopeMachine, Name: "a"}, true},
+		{"hold everything", window(model.ScopeAll, "", false), true},
+		{"release everything", &LiftWindow{Scope: model.ScopeAll}, true},
 	}
 
 	for _, test := range tests {
@@ -69,7 +69,7 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 			switch {
 			case rejected != test.wantRejected:
 				t.Fatalf("command was wrongly accepted or rejected: %+v", got)
-			case rejected && (r.Code != saltpeter.CodeForbidden ||
+			case rejected && (r.Code != model.CodeForbidden ||
 				!strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
 				t.Errorf("refusal = %s: %s, want CodeForbidden naming the allowed groups", r.Code, r.Message)
 			case rejected && len(h.events()) != before:
@@ -78,7 +78,7 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 
 			// An actor without a group limit may apply the same command.
 			if r, rejected := h.apply(test.cmd).(*Refusal); test.wantRejected && rejected &&
-				r.Code == saltpeter.CodeForbidden {
+				r.Code == model.CodeForbidden {
 				t.Error(r.Message)
 			}
 
@@ -93,16 +93,16 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 func TestPutTokenAllowsGroupsOnlyForOperators(t *testing.T) {
 	h := newHarness(t)
 	mustReject(t, h.apply(&PutToken{
-		Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}},
-	}), saltpeter.CodeInvalid)
+		Token: model.Token{Name: "x", Role: model.RoleAdmin, Hash: model.Digest{1}, Groups: []string{"db"}},
+	}), model.CodeInvalid)
 	mustReject(t, h.apply(&PutToken{
-		Token: saltpeter.Token{
-			Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""},
+		Token: model.Token{
+			Name: "x", Role: model.RoleOperator, Hash: model.Digest{1}, Groups: []string{""},
 		},
-	}), saltpeter.CodeInvalid)
+	}), model.CodeInvalid)
 	got := h.apply(&PutToken{
-		Token: saltpeter.Token{
-			Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
+		Token: model.Token{
+			Name: "x", Role: model.RoleOperator, Hash: model.Digest{1}, Groups: []string{"db"},
 		},
 	}).(TokenResult).Token
 	if got.RoleSpec() != "operator:db" {

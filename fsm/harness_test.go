@@ -10,9 +10,10 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
+
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -137,7 +138,7 @@ func (h *harness) applyAndCheck(env Envelope, c Command) any {
 }
 
 // configure activates a new configuration revision with the given settings and jobs. The jobs must be sorted by name.
-func (h *harness) configure(settings saltpeter.Settings, jobs ...*saltpeter.Job) {
+func (h *harness) configure(settings model.Settings, jobs ...*model.Job) {
 	h.t.Helper()
 	c := &ApplyConfig{
 		ID: string(rune('a'+h.index%26)) + "cfg" + string(rune('0'+h.index%10)), Last: true, FilesDigest: "f",
@@ -149,7 +150,7 @@ func (h *harness) configure(settings saltpeter.Settings, jobs ...*saltpeter.Job)
 			h.t.Fatal(err)
 		}
 		put.Encoded = append(put.Encoded, b)
-		c.Jobs = append(c.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(b)})
+		c.Jobs = append(c.Jobs, model.JobDigest{Name: j.Name, Digest: model.DigestOf(b)})
 	}
 	var err error
 	if c.Settings, err = json.Marshal(settings); err != nil {
@@ -160,31 +161,31 @@ func (h *harness) configure(settings saltpeter.Settings, jobs ...*saltpeter.Job)
 }
 
 // testJob returns a job in group "g" that is due every second and targets all machines.
-func testJob(name string) *saltpeter.Job {
-	return &saltpeter.Job{Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob",
-		Schedule:    saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		OutputLimit: 1 << 20, UseWrapper: true, Start: saltpeter.StartClaim}
+func testJob(name string) *model.Job {
+	return &model.Job{Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob",
+		Schedule:    model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		OutputLimit: 1 << 20, UseWrapper: true, Start: model.StartClaim}
 }
 
 // claim claims one tick of an active job, and returns the result.
-func (h *harness) claim(name string, tick int64) saltpeter.ClaimResult {
+func (h *harness) claim(name string, tick int64) model.ClaimResult {
 	h.t.Helper()
 	status, ok := h.store.View().Job(name)
 	if !ok {
 		h.t.Fatalf("job %s is not in the active configuration", name)
 	}
 	return h.applyAsLeader(&ClaimRuns{
-		Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}},
+		Claims: []model.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}},
 	}).(ClaimRunsResult).Results[0]
 }
 
 // launchRun claims a run for tick, sets its machines and launches its first batch. It advances the clock to tick if
 // necessary.
-func (h *harness) launchRun(name string, tick int64, machines ...string) (*saltpeter.Run, *saltpeter.Launch) {
+func (h *harness) launchRun(name string, tick int64, machines ...string) (*model.Run, *model.Launch) {
 	h.t.Helper()
 	h.now = max(h.now, tick*1000)
 	res := h.claim(name, tick)
-	if res.Outcome != saltpeter.ClaimRun {
+	if res.Outcome != model.ClaimRun {
 		h.t.Fatalf("claim %s@%d = %+v, want a run", name, tick, res)
 	}
 	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: res.Run, Attempt: "1", Last: true, Machines: machines}))
@@ -195,37 +196,37 @@ func (h *harness) launchRun(name string, tick int64, machines ...string) (*saltp
 
 // requestGrant requests the grant for a target, as a wrapper with the given nonce would. target is an index in
 // launch.Targets.
-func (h *harness) requestGrant(launch *saltpeter.Launch, target int, nonce byte) GrantResult {
+func (h *harness) requestGrant(launch *model.Launch, target int, nonce byte) GrantResult {
 	h.t.Helper()
 	return h.apply(&StartTarget{Ask: newGrantRequest(launch, target, nonce)}).(GrantResult)
 }
 
-func newGrantRequest(launch *saltpeter.Launch, target int, nonce byte) saltpeter.GrantRequest {
-	return saltpeter.GrantRequest{Ref: targetRef(launch, target), Nonce: saltpeter.Nonce{nonce}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[target], BootID: "boot", Host: "host"}}
+func newGrantRequest(launch *model.Launch, target int, nonce byte) model.GrantRequest {
+	return model.GrantRequest{Ref: targetRef(launch, target), Nonce: model.Nonce{nonce}, Ask: 1,
+		Sight: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[target], BootID: "boot", Host: "host"}}
 }
 
-func targetRef(launch *saltpeter.Launch, target int) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[target]}
+func targetRef(launch *model.Launch, target int) model.TargetRef {
+	return model.TargetRef{Run: launch.Run, Target: launch.Targets[target]}
 }
 
 // report sends updates for a target, as a wrapper with the given nonce would.
-func (h *harness) report(ref saltpeter.TargetRef, nonce byte, updates ...saltpeter.Update) saltpeter.ReportResponse {
+func (h *harness) report(ref model.TargetRef, nonce byte, updates ...model.Update) model.ReportResponse {
 	h.t.Helper()
 	return h.apply(&Report{
-		Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}},
+		Reports: []model.Report{{Ref: ref, Nonce: model.Nonce{nonce}, Updates: updates}},
 	}).(ReportResult).Answers[0]
 }
 
-func outputUpdate(seq uint64, text string) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(text)}
+func outputUpdate(seq uint64, text string) model.Update {
+	return model.Update{Kind: model.UpdateOutput, Seq: seq, Data: []byte(text)}
 }
 
-func resultUpdate(seq uint64, code int) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: code}
+func resultUpdate(seq uint64, code int) model.Update {
+	return model.Update{Kind: model.UpdateResult, Seq: seq, Code: code}
 }
 
-func (h *harness) target(ref saltpeter.TargetRef) saltpeter.Target {
+func (h *harness) target(ref model.TargetRef) model.Target {
 	h.t.Helper()
 	t, ok := h.store.View().Target(ref)
 	if !ok {
@@ -234,7 +235,7 @@ func (h *harness) target(ref saltpeter.TargetRef) saltpeter.Target {
 	return t
 }
 
-func (h *harness) run(num uint64) *saltpeter.Run {
+func (h *harness) run(num uint64) *model.Run {
 	h.t.Helper()
 	r, ok := h.store.View().Run(num)
 	if !ok {
@@ -250,7 +251,7 @@ func mustAccept(t testing.TB, result any) {
 	}
 }
 
-func mustReject(t testing.TB, result any, code saltpeter.ErrorCode) {
+func mustReject(t testing.TB, result any, code model.ErrorCode) {
 	t.Helper()
 	refusal, ok := result.(*Refusal)
 	if !ok || refusal.Code != code {
@@ -288,16 +289,16 @@ func storeFromSnapshot(t testing.TB, fs outlog.FS, dir string, snap []byte) *Sto
 	return store
 }
 
-func outputKeyOf(ref saltpeter.TargetRef) outlog.Key {
+func outputKeyOf(ref model.TargetRef) outlog.Key {
 	return outlog.Key{Run: ref.Run, Target: ref.Target}
 }
 
 // events returns all events in the change feed.
-func (h *harness) events() []saltpeter.Event {
+func (h *harness) events() []model.Event {
 	h.t.Helper()
-	var all []saltpeter.Event
+	var all []model.Event
 	err := h.store.Feed().Read(1, func(_ uint64, rec []byte) bool {
-		var e saltpeter.Event
+		var e model.Event
 		if err := cbor.Unmarshal(rec, &e); err != nil {
 			h.t.Fatalf("decode event: %v", err)
 		}

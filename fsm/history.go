@@ -3,8 +3,8 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // The history keeps each run in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
@@ -156,7 +156,7 @@ func (h *runHistory) has(num uint64) bool {
 }
 
 // findByLaunch returns the run that made the launch with the given ID, or nil. The caller must not modify the run.
-func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
+func (h *runHistory) findByLaunch(id model.LaunchID) (found *run) {
 	if num, ok := h.byLaunch.Get(int64(id)); ok {
 		found, _ = h.unpacked.Get(num)
 		return found
@@ -164,7 +164,7 @@ func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
 
 	// Packed runs are not in byLaunch, so search the blocks. This is rare: only the wrapper of a run that ended long
 	// ago asks for such a launch.
-	isWantedLaunch := func(batch saltpeter.RunBatch) bool { return batch.Launch == id }
+	isWantedLaunch := func(batch model.RunBatch) bool { return batch.Launch == id }
 	h.blocks.Reverse(func(_ uint64, b *runBlock) bool {
 		mayHaveLaunch := b.launches.overlaps(int64(id), int64(id)) // b.launches is the range of its launch IDs
 		if !mayHaveLaunch {

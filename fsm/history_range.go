@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // HistoryFrom returns the time at which the gap-free part of the named job's history begins, in Unix milliseconds. An
@@ -117,7 +117,7 @@ func (s *state) isSkipHistoryFull(j *job) bool {
 
 // LastSkips returns the newest entries in the named job's history of skipped runs, sorted oldest first. It includes
 // every entry that ended at or after sinceTick, in Unix seconds. If necessary, it adds older entries to reach minCount.
-func (v *View) LastSkips(name string, sinceTick int64, minCount int) []saltpeter.Skip {
+func (v *View) LastSkips(name string, sinceTick int64, minCount int) []model.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || j.lastSkip.Count == 0 {
 		return nil

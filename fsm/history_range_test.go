@@ -4,23 +4,23 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
-	h.configure(saltpeter.DefaultSettings(), testJob("small"))
+	h.configure(model.DefaultSettings(), testJob("small"))
 
 	digest := h.jobStatus("small").Digest
-	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
-		claims := make([]saltpeter.Claim, n)
+	skip := func(n, intervalSeconds int64) []model.Skip {
+		claims := make([]model.Claim, n)
 		for i := range claims {
 			h.now += intervalSeconds * 1000
-			claims[i] = saltpeter.Claim{
+			claims[i] = model.Claim{
 				Job:    "small",
 				Digest: digest,
 				Tick:   h.now / 1000,
-				Skip:   saltpeter.SkipMissed + saltpeter.SkipReason(i%2),
+				Skip:   model.SkipMissed + model.SkipReason(i%2),
 			}
 		}
 		h.applyClaims(claims...)
@@ -87,7 +87,7 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 
 func TestHistoryFromOfJobWithOnlyLastSuccessAndFailure(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
-	settings := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 2 })
+	settings := settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 2 })
 	h.configure(settings, testJob("large"), testJob("small"))
 	h.runToEnd("large", 0)
 	h.runToEnd("large", 0)
@@ -115,7 +115,7 @@ func TestHistoryFromIsUnchangedByRestore(t *testing.T) {
 			h.runToEnd("large", code)
 			if i == restoreAfter {
 				mustAccept(t, h.restore("id", h.takeBackup(true)))
-				h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+				h.apply(&LiftWindow{Scope: model.ScopeAll})
 			}
 		}
 		for _, job := range []string{"", "small"} {
@@ -129,7 +129,7 @@ func TestHistoryFromIsUnchangedByRestore(t *testing.T) {
 func TestInactiveJobsListsRemovedJobsWithRuns(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
 	h.runToEnd("small", 0)
-	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("other"))
+	h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("other"))
 	h.runToEnd("other", 0)
 	var got []string
 	h.store.View().InactiveJobs(func(name, _ string) { got = append(got, name) })

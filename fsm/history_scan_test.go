@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestActiveSinceFindsSameRunsAfterPacking(t *testing.T) {
 	h := newHarness(t)
 	h.store.state.runs.runPackingConfig = eagerPacking
 	retried := testJob("retried")
-	retried.Retry = saltpeter.Retry{Times: 1, Delay: time.Hour}
-	h.configure(saltpeter.DefaultSettings(), testJob("endless"), testJob("long"), retried, testJob("short"))
+	retried.Retry = model.Retry{Times: 1, Delay: time.Hour}
+	h.configure(model.DefaultSettings(), testJob("endless"), testJob("long"), retried, testJob("short"))
 	addShortRuns := func() {
 		for range 3 * eagerPacking.runsPerBlock {
 			h.runToEnd("short", 0)
@@ -39,7 +39,7 @@ func TestActiveSinceFindsSameRunsAfterPacking(t *testing.T) {
 		t.Fatal(err)
 	}
 	findActiveSince := func(v *View, millis int64) (nums []uint64) {
-		v.FindRuns(saltpeter.RunFilter{ActiveSinceMillis: millis}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		v.FindRuns(model.RunFilter{ActiveSinceMillis: millis}, func(r *model.Run, _ *model.Target) bool {
 			nums = append(nums, r.Num)
 			return true
 		})

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm/internal/column"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Most finished runs are stored on disk in blocks, with each run encoded as a row and its targets encoded as columns.
@@ -13,7 +13,7 @@ import (
 
 // FindRuns calls yield for each run that passes the filter, newest first. If the filter names a machine, yield also
 // receives the run's target for that machine.
-func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+func (v *View) FindRuns(filter model.RunFilter, yield func(*model.Run, *model.Target) bool) {
 	maxNum := filter.Before - 1 // if Before is 0, this wraps around to the highest number
 	lastMillis := int64(maxMillis)
 	if filter.UntilMillis != 0 {
@@ -82,7 +82,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 }
 
 // requiredRowFlags returns the bits that a run must have in encodedRunRef.flags to pass the filter.
-func requiredRowFlags(filter *saltpeter.RunFilter) (flags uint8) {
+func requiredRowFlags(filter *model.RunFilter) (flags uint8) {
 	if filter.NotAllOK {
 		flags |= rowNotAllOK
 	}
@@ -126,7 +126,7 @@ func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols 
 
 // FindOutcomes searches one run for machines in certain states. It calls yield with the name of each machine whose
 // state passes the wantsState filter. It is fast if only a few machines match.
-func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
+func (v *View) FindOutcomes(num uint64, wantsState func(model.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
@@ -134,7 +134,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 
 	var stateMask uint64          // one bit per wanted state
 	for state := range r.Counts { // Counts is indexed by state, so this visits every possible state
-		if wantsState(saltpeter.TargetState(state)) {
+		if wantsState(model.TargetState(state)) {
 			stateMask |= 1 << state
 		}
 	}
@@ -157,7 +157,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 
 // Outcomes calls yield with the index, machine and state of each target of a run. It is cheaper than TargetsOf, because
 // it does not decode the targets' other fields.
-func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool) {
+func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state model.TargetState) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
@@ -179,7 +179,7 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 		c.cols[colState].CopyTo(states[:len(hosts)], first)
 		for i, host := range hosts {
 			machine := r.packed.symbols[host].text.Value()
-			if !yield(uint32(first+i), machine, saltpeter.TargetState(states[i])) {
+			if !yield(uint32(first+i), machine, model.TargetState(states[i])) {
 				return false
 			}
 		}

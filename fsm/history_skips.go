@@ -3,11 +3,11 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A skip is a start that got no run, for example because of maintenance. Each job keeps a history of its skips, so that
-// users can see why it didn't run. One entry of that history (a saltpeter.Skip) is called a series, because it covers
+// users can see why it didn't run. One entry of that history (a model.Skip) is called a series, because it covers
 // consecutive starts that were skipped for the same reason.
 //
 // The newest series is job.lastSkip, and the older ones are in job.skips, oldest first. The newest series can grow for
@@ -31,19 +31,19 @@ const (
 
 // recordSkip records that the job did not run at one or more scheduled times. Consecutive skips with the same reason
 // share one entry in the job's history.
-func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
+func (a *applier) recordSkip(j *job, skip model.Skip) {
 	j.SkippedTicks += skip.Count
 
 	// An overlap is a skip because an earlier run is still active. Every overlap gets an event. Other skips get one
 	// event per series, further down.
-	if skip.Reason == saltpeter.SkipOverlap {
+	if skip.Reason == model.SkipOverlap {
 		// In clusters that haven't activated Rules3, Detail is just the ID of the blocking run.
 		blocker := skip.Detail
 		if a.s.rulesActive(describesOverlaps) {
 			blocker = skip.BlockingRunID()
 		}
-		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker,
+		a.emitEvent(model.Event{
+			Type: model.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker,
 		})
 		if a.s.usesStarts() {
 			a.recordBlockedStart(j, blocker, skip.First)
@@ -64,9 +64,9 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 	j.lastSkip = skip
 	j.SkipSeriesOpen = true
-	if skip.Reason != saltpeter.SkipOverlap {
-		a.emitEvent(saltpeter.Event{
-			Type:  saltpeter.EventSkipped,
+	if skip.Reason != model.SkipOverlap {
+		a.emitEvent(model.Event{
+			Type:  model.EventSkipped,
 			Job:   j.Name,
 			Group: j.Group,
 			State: skip.Reason.String(),
@@ -77,7 +77,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 }
 
 // continuesSkipSeries reports whether the given skip can be merged into the newest entry of the job's skip history.
-func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
+func (s *state) continuesSkipSeries(j *job, skip *model.Skip) bool {
 	if !j.SkipSeriesOpen || j.lastSkip.Reason != skip.Reason {
 		return false
 	}
@@ -86,7 +86,7 @@ func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 		return true
 	}
 	// Overlaps with the same run belong together, even if their details name different machines.
-	if s.rulesActive(describesOverlaps) && skip.Reason == saltpeter.SkipOverlap {
+	if s.rulesActive(describesOverlaps) && skip.Reason == model.SkipOverlap {
 		return j.lastSkip.BlockingRunID() == skip.BlockingRunID()
 	}
 	return false
@@ -94,7 +94,7 @@ func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 
 // recordUnscheduledSkip records a skipped start that did not come from j's schedule. dueSeconds is the Unix time at
 // which the start should have happened.
-func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, dueSeconds int64) {
+func (a *applier) recordUnscheduledSkip(j *job, skip model.Skip, dueSeconds int64) {
 	nowSeconds := a.env.Tick()
 	a.s.pruneSkips(j, nowSeconds)
 	skip.First = dueSeconds
@@ -109,7 +109,7 @@ func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, dueSeconds 
 
 // skipHistory returns the job's history of skipped starts, oldest first. Each entry covers consecutive starts that were
 // skipped for the same reason.
-func (j *job) skipHistory() []saltpeter.Skip {
+func (j *job) skipHistory() []model.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
 	}

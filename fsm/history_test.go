@@ -16,8 +16,8 @@ import (
 	"testing"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -27,7 +27,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 	t.Helper()
 	all := unpacked.s.runs.all()
 	slices.Reverse(all)
-	filters := []saltpeter.RunFilter{
+	filters := []model.RunFilter{
 		{},
 		{Job: "a"},
 		{Machine: "m1"},
@@ -35,24 +35,24 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		{Machine: "nobody"},
 		{NotAllOK: true},
 		{Job: "a", NotAllOK: true},
-		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}},
+		{Causes: []string{model.CauseManual, model.CauseRetry}},
 		{Jobs: func(name string) bool { return name > "a" }},
 		{OutputDropped: true},
 		{Job: "a", OutputDropped: true},
-		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }},
+		{State: func(s model.RunState) bool { return s == model.RunFailed }},
 	}
 	for _, r := range all {
-		filters = append(filters, saltpeter.RunFilter{Before: r.Num},
-			saltpeter.RunFilter{Job: r.Job, Before: r.Num + 1},
-			saltpeter.RunFilter{SinceMillis: r.ClaimedMillis}, saltpeter.RunFilter{UntilMillis: r.ClaimedMillis},
-			saltpeter.RunFilter{Job: r.Job, Lowest: r.Num},
-			saltpeter.RunFilter{ActiveSinceMillis: r.EndedMillis},
-			saltpeter.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
+		filters = append(filters, model.RunFilter{Before: r.Num},
+			model.RunFilter{Job: r.Job, Before: r.Num + 1},
+			model.RunFilter{SinceMillis: r.ClaimedMillis}, model.RunFilter{UntilMillis: r.ClaimedMillis},
+			model.RunFilter{Job: r.Job, Lowest: r.Num},
+			model.RunFilter{ActiveSinceMillis: r.EndedMillis},
+			model.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
 		var notOK, want []string
-		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK },
+		got.FindOutcomes(r.Num, func(s model.TargetState) bool { return s != model.OK },
 			func(machine string) { notOK = append(notOK, machine) })
 		for i := range r.numTargets() {
-			if target := r.exportTarget(i); target.State != saltpeter.OK {
+			if target := r.exportTarget(i); target.State != model.OK {
 				want = append(want, target.Machine)
 			}
 		}
@@ -64,7 +64,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 			t.Fatalf("run %d is %+v, want %+v", r.Num, found, r.Run)
 		}
 		n := uint32(0)
-		got.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
+		got.Outcomes(r.Num, func(i uint32, machine string, state model.TargetState) bool {
 			target, _ := got.FindTarget(r.Num, machine)
 			if i != n || !reflect.DeepEqual(target, r.exportTarget(i)) || state != target.State {
 				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.exportTarget(n))
@@ -78,7 +78,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 	}
 	for _, f := range filters {
 		var found, want []uint64
-		got.FindRuns(f, func(r *saltpeter.Run, target *saltpeter.Target) bool {
+		got.FindRuns(f, func(r *model.Run, target *model.Target) bool {
 			if f.Machine != "" && target.Machine != f.Machine {
 				t.Fatalf("filter %+v returned a target of another machine: %+v", f, target)
 			}
@@ -98,7 +98,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 
 // canonicalRun encodes a run for comparison. It omits what packing may change: the targets of each batch, and whether
 // an empty list is nil.
-func canonicalRun(r *saltpeter.Run) string {
+func canonicalRun(r *model.Run) string {
 	c := run{Run: *r}
 	c.setEncodedTargets(nil)
 	return fmt.Sprintf("%v %x", c.Counts, must(cborEncoder.Marshal(c.Run)))
@@ -160,16 +160,16 @@ func TestPackedRowKeepsEveryField(t *testing.T) {
 func TestPackedTargetsKeepEveryField(t *testing.T) {
 	for _, size := range []int{1, 2, 600} {
 		r, next := &run{}, 0
-		r.ClaimedMillis, r.Batches = 5000, []saltpeter.RunBatch{{Millis: 7000}}
+		r.ClaimedMillis, r.Batches = 5000, []model.RunBatch{{Millis: 7000}}
 		list := make([]target, size)
 		for i := range list {
 			list[i] = target{
 				machine: unique.Make(fmt.Sprint("m", i)),
 				host:    unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}),
-				nonce:   &saltpeter.Nonce{byte(i)},
+				nonce:   &model.Nonce{byte(i)},
 			}
 			fillFields(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
-			list[i].State = saltpeter.TargetState(i % 14)
+			list[i].State = model.TargetState(i % 14)
 			list[i].Batch = int32(i%2 - 1)
 			list[i].Code = int32(i - 3)
 
@@ -197,7 +197,7 @@ func (h *harness) withHistory(smallRuns int) *harness {
 	t := h.t
 	h.store.state.runs.runPackingConfig = defaultRunPackingConfig(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	h.skipChecks = true
-	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
+	h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("large"), testJob("small"))
 	var machines []string
 	for i := range 20 {
 		machines = append(machines, fmt.Sprint("web-", i))
@@ -213,13 +213,13 @@ func (h *harness) withHistory(smallRuns int) *harness {
 			h.now += 3
 			h.requestGrant(launch, i, 1)
 			if i > 0 {
-				h.report(targetRef(launch, i), 1, saltpeter.Update{
-					Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19),
+				h.report(targetRef(launch, i), 1, model.Update{
+					Kind: model.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19),
 				})
 			}
 		}
 		h.applyAsLeader(&EndTargets{
-			Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Granted, State: saltpeter.Lost}},
+			Run: launch.Run, Ends: []model.TargetEnd{{Target: 0, From: model.Granted, State: model.Lost}},
 		})
 	}
 	return h
@@ -234,17 +234,17 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 			isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
 
-	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
+	before, ref := h.store.View(), model.TargetRef{Run: first.Num}
 	if got := before.TargetsOfLaunchOnMachine(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed ||
 		!got[0].Won {
 		t.Fatalf("LaunchedOn = %+v, want one granted target with an assumed result", got)
 	}
 
 	h.report(ref, 1, resultUpdate(1, 0))
-	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced {
+	if got := h.target(ref); got.State != model.OK || !got.Replaced {
 		t.Errorf("after the late result: target = %+v, want it replaced by ok", got)
 	}
-	if got, _ := before.Target(ref); got.State != saltpeter.Lost {
+	if got, _ := before.Target(ref); got.State != model.Lost {
 		t.Errorf("target in an earlier view = %+v, want it still lost", got)
 	}
 	checkConsistent(t, h.store.state)
@@ -318,7 +318,7 @@ func FuzzRows(f *testing.F) {
 
 func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules3{})
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.runToEnd("j", 0)
 	kinds := func() (kinds []recordKind) {
@@ -343,7 +343,7 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 
 func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
 	h := newHarnessWithRules(t, noRules)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.Written = []byte(`{"history_runs": 1000}`)
 	h.configure(settings, testJob("j"))
 	if got := h.store.View().HistoryLimits(); got.Targets != 1_000_000 || got.AgeMillis != 30*24*hourMillis {
@@ -380,7 +380,7 @@ func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
 	for i := range targets {
 		targets[i] = *oldest.targetAt(0)
 	}
-	oldest.pages, oldest.Counts = nil, saltpeter.Counts{}
+	oldest.pages, oldest.Counts = nil, model.Counts{}
 	for page := range slices.Chunk(targets, pageSize) {
 		oldest.addTargetPage(page)
 	}
@@ -410,8 +410,8 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	}
 	func() {
 		defer func() { _ = recover() }() // as an API handler does
-		store.View().Runs(0, func(r *saltpeter.Run) bool {
-			store.View().TargetsOf(r.Num, 0, func(saltpeter.Target) bool { return true })
+		store.View().Runs(0, func(r *model.Run) bool {
+			store.View().TargetsOf(r.Num, 0, func(model.Target) bool { return true })
 			return true
 		})
 		t.Fatal("the history was read from an empty file")

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // newHarnessWithActiveRuns returns a harness with four runs at different stages: running, between batches, only
@@ -22,23 +23,23 @@ func newHarnessWithActiveRuns(t testing.TB) *harness { return newHarness(t).with
 func (h *harness) withActiveRuns() *harness {
 	a, b := testJob("a"), testJob("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
-	b.Batch = saltpeter.Batch{Size: 1}
-	h.configure(saltpeter.DefaultSettings(), a, b)
+	b.Batch = model.Batch{Size: 1}
+	h.configure(model.DefaultSettings(), a, b)
 	r, launch := h.launchRun("a", t0+1, "m0", "m1", "m2", "m3")
 	for i := range 3 {
 		h.requestGrant(launch, i, 1)
 	}
 	h.report(targetRef(launch, 1), 1, outputUpdate(1, "x"))
-	h.report(targetRef(launch, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(launch, 2), 1, model.Update{Kind: model.UpdateStarted})
 	h.applyAsLeader(&EndTargets{
-		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Started, State: saltpeter.Lost}},
+		Run: r.Num, Ends: []model.TargetEnd{{Target: 2, From: model.Started, State: model.Lost}},
 	})
 	h.launchRun("b", t0+2, "m0", "m1")
 	h.claim("a", t0+2)
 	done, launch := h.launchRun("b", t0+3, "m1")
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if h.run(done.Num).State != saltpeter.RunOK {
+	if h.run(done.Num).State != model.RunOK {
 		h.t.Fatal("the fourth run is not ok")
 	}
 	return h
@@ -76,19 +77,19 @@ func TestApplySurvivesArbitraryCommands(t *testing.T) {
 func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 	tests := []struct {
 		name   string
-		update saltpeter.Update
+		update model.Update
 	}{
-		{"covers all numbers", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Covers: math.MaxUint64}},
-		{"skips all bytes", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: math.MaxUint64}},
-		{"too large", saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)}},
-		{"covers too many", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1}},
-		{"skips too many", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: saltpeter.MaxSkipped + 1}},
+		{"covers all numbers", model.Update{Kind: model.UpdateSkip, Seq: 1, Covers: math.MaxUint64}},
+		{"skips all bytes", model.Update{Kind: model.UpdateSkip, Seq: 1, Skipped: math.MaxUint64}},
+		{"too large", model.Update{Kind: model.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)}},
+		{"covers too many", model.Update{Kind: model.UpdateSkip, Seq: 1, Covers: model.MaxSkipSpan + 1}},
+		{"skips too many", model.Update{Kind: model.UpdateSkip, Seq: 1, Skipped: model.MaxSkipped + 1}},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			_, launch := h.launchRun("j", t0+1, "m")
 			h.requestGrant(launch, 0, 1)
@@ -96,23 +97,23 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 				t.Fatalf("response = %+v, want Next = 1 and no refusal", resp)
 			}
 
-			for _, valid := range []saltpeter.Update{
+			for _, valid := range []model.Update{
 				// Covers is ignored here, because it only applies to UpdateSkip.
-				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
-				{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: saltpeter.MaxSkipSpan, Skipped: saltpeter.MaxSkipped},
+				{Kind: model.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
+				{Kind: model.UpdateSkip, Seq: 2, Covers: model.MaxSkipSpan, Skipped: model.MaxSkipped},
 			} {
 				h.report(targetRef(launch, 0), 1, valid)
 			}
-			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxSkipSpan ||
-				got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
+			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+model.MaxSkipSpan ||
+				got.LeftOut != model.MaxSkipped || got.Stored != 1 {
 				t.Fatalf("target = %+v, want the skip capped at MaxSkipSpan and MaxSkipped, 1 byte stored", got)
 			}
 
-			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{
-				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxSkipSpan, Code: math.MaxInt64, Signal: 300,
+			resp := h.report(targetRef(launch, 0), 1, model.Update{
+				Kind: model.UpdateResult, Seq: 2 + model.MaxSkipSpan, Code: math.MaxInt64, Signal: 300,
 			})
 			if got := h.target(targetRef(launch, 0)); !resp.Done || got.Code != math.MaxInt32 || got.Signal != 255 ||
-				got.State != saltpeter.Failed {
+				got.State != model.Failed {
 				t.Fatalf("target = %+v, want it failed with the code and signal clamped", got)
 			}
 		})

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // checkCombinedKeys checks that one command kept the guarantees of the job keys "uses", "splay",
@@ -20,11 +20,11 @@ func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope
 		}
 		for i := uint32(0); ok && i < oldRun.numTargets(); i++ {
 			old, current := oldRun.targetAt(i), r.targetAt(i)
-			if old.State == saltpeter.Waiting && current.holdsResourceSlots() {
+			if old.State == model.Waiting && current.holdsResourceSlots() {
 				checkLaunchedTarget(t, after, r, current.machine.Value(), env)
 			}
 			killed := (current.hasFlag(flagKilling) && !old.hasFlag(flagKilling)) ||
-				(current.State == saltpeter.Killed && old.State == saltpeter.Waiting)
+				(current.State == model.Killed && old.State == model.Waiting)
 			if killed && c.Code() != CodeKill && before.rulesActive(CodeRules5) {
 				checkReplacedTarget(t, before, r, current.machine.Value(), c, env)
 			}

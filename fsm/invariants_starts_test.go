@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // checkStartsAndProblems checks that the records of starts agree with the runs, and that no job that needs a report is
@@ -19,7 +19,7 @@ func checkStartsAndProblems(t testingT, s *state) {
 	}
 
 	for _, r := range s.runs.all() {
-		if r.Cause == saltpeter.CauseExec || (r.State.Final() && !r.awaitsRetry()) {
+		if r.Cause == model.CauseExec || (r.State.Final() && !r.awaitsRetry()) {
 			continue
 		}
 		j, _ := s.jobs.Get(r.Job)

@@ -11,8 +11,8 @@ import (
 
 	"bufio"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // testingT has the methods that the invariant checks need. Both *testing.T and *rapid.T implement it.
@@ -41,7 +41,7 @@ func checkConsistent(t testingT, s *state) {
 	checkStartsAndProblems(t, s)
 	active := make(map[string]int)
 	runs := make(map[string][]uint64)
-	refs := make(map[saltpeter.Digest]int)
+	refs := make(map[model.Digest]int)
 	var targets, empty, finished, unfinished, launches, named, retries int
 	var output uint64
 	outputByJob := make(map[string]uint64)
@@ -81,7 +81,7 @@ func checkConsistent(t testingT, s *state) {
 		}
 		for _, i := range r.LostHolders {
 			tgt := r.targetAt(i)
-			if tgt.State != saltpeter.Lost || tgt.nonce == nil || tgt.hasFlag(flagReconnected|flagKilling) {
+			if tgt.State != model.Lost || tgt.nonce == nil || tgt.hasFlag(flagReconnected|flagKilling) {
 				t.Fatalf("target %d of run %d holds slots as a lost machine: %+v", i, r.Num, tgt)
 			}
 		}
@@ -90,7 +90,7 @@ func checkConsistent(t testingT, s *state) {
 				r.Num, r.Backs, indexed)
 		}
 		_, inRetries := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num})
-		failed := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed
+		failed := r.State == model.RunFailed || r.State == model.RunLaunchFailed
 		if inRetries != r.awaitsRetry() || (inRetries && !failed) {
 			t.Fatalf("run %d is %s with attempt %+v, inconsistent with in retry index = %t",
 				r.Num, r.State, r.Attempt, inRetries)
@@ -225,9 +225,9 @@ func retryMillis(r *run) int64 {
 	return r.Attempt.RetryMillis
 }
 
-func checkRun(t testingT, r *run, job *saltpeter.Job) {
+func checkRun(t testingT, r *run, job *model.Job) {
 	t.Helper()
-	var counts saltpeter.Counts
+	var counts model.Counts
 	assumed := 0
 	reconnected := 0
 	stored := uint64(0)
@@ -252,17 +252,17 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 		t.Fatalf("run %d: counts %v want %v, assumed %d want %d, backs %d want %d, stored %d want %d",
 			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, reconnected, r.storedBytes, stored)
 	}
-	if (r.State == saltpeter.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
+	if (r.State == model.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
 	outcome := r.computeOutcome(job)
-	decidedByTargets := r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0
+	decidedByTargets := r.State.Final() && r.State != model.RunLaunchFailed && r.numTargets() > 0
 	if decidedByTargets && (r.State != outcome.state || r.Ignored != outcome.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, want %+v as computed from its targets",
 			r.Num, r.State, r.Ignored, outcome)
 	}
 	for i := range r.launchCursor {
-		if r.targetAt(i).State == saltpeter.Waiting {
+		if r.targetAt(i).State == model.Waiting {
 			t.Fatalf("run %d: target %d is still waiting before the launch cursor %d", r.Num, i, r.launchCursor)
 		}
 	}
@@ -271,7 +271,7 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 // isAssumedTimeoutOrKill reports whether a target without a wrapper is assumed to have timed out or been killed.
 func isAssumedTimeoutOrKill(tgt *target) bool {
 	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.IsWrapperless() &&
-		(tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
+		(tgt.State == model.TimedOut || tgt.State == model.Killed)
 }
 
 func checkTarget(t testingT, r *run, i uint32) {
@@ -288,16 +288,16 @@ func checkTarget(t testingT, r *run, i uint32) {
 	case tgt.hasFlag(flagDone) && (!final || tgt.hasFlag(flagAssumed) || tgt.nonce != nil):
 		problem = "is done and yet awaits a word"
 	case tgt.nonce != nil && tgt.GrantedMillis == 0,
-		(tgt.State == saltpeter.Granted || tgt.State == saltpeter.Started) && tgt.nonce == nil:
+		(tgt.State == model.Granted || tgt.State == model.Started) && tgt.nonce == nil:
 		problem = "has a winner without a grant, or the reverse"
 	case tgt.hasFlag(flagKilling) && tgt.nonce == nil:
 		problem = "is to be killed, and nobody runs it"
-	case tgt.State == saltpeter.Waiting && tgt.Batch >= 0, tgt.State == saltpeter.Launched && tgt.Batch < 0,
+	case tgt.State == model.Waiting && tgt.Batch >= 0, tgt.State == model.Launched && tgt.Batch < 0,
 		tgt.GrantedMillis != 0 && tgt.Batch < 0:
 		problem = "has a batch that does not fit its state"
-	case final && tgt.State != saltpeter.Failed && int(tgt.Code) != tgt.State.Code(), !final && tgt.Code != 0:
+	case final && tgt.State != model.Failed && int(tgt.Code) != tgt.State.Code(), !final && tgt.Code != 0:
 		problem = fmt.Sprintf("has code %d", tgt.Code)
-	case final && (tgt.State == saltpeter.Lost) != tgt.hasFlag(flagAssumed) && !isAssumedTimeoutOrKill(tgt):
+	case final && (tgt.State == model.Lost) != tgt.hasFlag(flagAssumed) && !isAssumedTimeoutOrKill(tgt):
 		problem = "rests on the wrong thing"
 	}
 	if problem != "" {
@@ -359,21 +359,21 @@ func checkTicksAhead(t testingT, s *state, j *job) {
 
 // transitionChecker checks the invariants that span several states, by remembering facts from all earlier states.
 type transitionChecker struct {
-	granted        map[saltpeter.TargetRef]saltpeter.Nonce
+	granted        map[model.TargetRef]model.Nonce
 	ticks          map[string]uint64 // run number by "job@tick"
-	targets        map[saltpeter.TargetRef]target
+	targets        map[model.TargetRef]target
 	highWaterMarks map[string]int64
 	endTimes       map[uint64]int64 // by run number
 	lastRun        uint64
-	lastLaunch     saltpeter.LaunchID
+	lastLaunch     model.LaunchID
 	failureModel   *openFailureModel
 }
 
 func newTransitionChecker() *transitionChecker {
 	return &transitionChecker{
-		granted:        make(map[saltpeter.TargetRef]saltpeter.Nonce),
+		granted:        make(map[model.TargetRef]model.Nonce),
 		ticks:          make(map[string]uint64),
-		targets:        make(map[saltpeter.TargetRef]target),
+		targets:        make(map[model.TargetRef]target),
 		highWaterMarks: make(map[string]int64),
 		endTimes:       make(map[uint64]int64),
 	}
@@ -398,7 +398,7 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 			c.endTimes[r.Num] = r.EndedMillis
 		}
 		for i := range r.numTargets() {
-			ref := saltpeter.TargetRef{Run: r.Num, Target: i}
+			ref := model.TargetRef{Run: r.Num, Target: i}
 			if r.rebootOf(i) != nil {
 				delete(c.granted, ref) // each step has its own grant; see simulation.checkReboots
 			}
@@ -430,7 +430,7 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 	c.lastRun, c.lastLaunch = s.LastRun, s.LastLaunch
 }
 
-func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, current target) {
+func (c *transitionChecker) checkTarget(t testingT, ref model.TargetRef, current target) {
 	t.Helper()
 	if current.nonce != nil {
 		if first, ok := c.granted[ref]; ok && first != *current.nonce {
@@ -468,13 +468,13 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 }
 
 // isReachableState reports whether a target can get from one state to the other in any number of allowed transitions.
-func isReachableState(from, to saltpeter.TargetState) bool {
+func isReachableState(from, to model.TargetState) bool {
 	return from == to ||
-		slices.ContainsFunc(from.Successors(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
+		slices.ContainsFunc(from.Successors(), func(s model.TargetState) bool { return isReachableState(s, to) })
 }
 
 // checkOutput checks that the output store holds exactly the output that was accepted for each target.
-func checkOutput(t testingT, store *Store, accepted map[saltpeter.TargetRef][]byte) {
+func checkOutput(t testingT, store *Store, accepted map[model.TargetRef][]byte) {
 	t.Helper()
 	for ref, want := range accepted {
 		r, ok := store.state.runs.Get(ref.Run)

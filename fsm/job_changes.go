@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/jsonkeys"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jsonkeys"
 )
 
 // Limits on what is recorded about a change of the configuration.
@@ -18,12 +18,12 @@ const (
 // recordJobChange records in j and in the revision's summary that c has changed the job. edited is the job's new
 // definition if the kind is "changed", and otherwise nil. Call it before j gets that definition.
 func (a *applier) recordJobChange(
-	c *ApplyConfig, summary *saltpeter.PastRevision, j *job, kind string, edited *jobDefinition,
+	c *ApplyConfig, summary *model.PastRevision, j *job, kind string, edited *jobDefinition,
 ) {
 	if !a.s.recordsJobChanges() {
 		return
 	}
-	change := saltpeter.JobChange{
+	change := model.JobChange{
 		Job: j.Name, Kind: kind, Revision: a.s.revision.Number, Millis: a.env.Millis, Person: c.By, Node: a.env.Actor,
 	}
 	if c.Pushed {
@@ -37,11 +37,11 @@ func (a *applier) recordJobChange(
 		change.Keys = append(change.Keys, keys[:min(len(keys), maxKeysPerChange)]...)
 	}
 	j.LastChange = &change
-	summary.Changes = append(summary.Changes, saltpeter.JobChange{Job: j.Name, Kind: kind, Keys: change.Keys})
+	summary.Changes = append(summary.Changes, model.JobChange{Job: j.Name, Kind: kind, Keys: change.Keys})
 }
 
 // mostImportantChanges returns the changes to keep with a revision: removed jobs first, then changed and added ones.
-func mostImportantChanges(changes []saltpeter.JobChange) []saltpeter.JobChange {
-	slices.SortStableFunc(changes, func(a, b saltpeter.JobChange) int { return cmp.Compare(b.Kind, a.Kind) })
+func mostImportantChanges(changes []model.JobChange) []model.JobChange {
+	slices.SortStableFunc(changes, func(a, b model.JobChange) int { return cmp.Compare(b.Kind, a.Kind) })
 	return slices.Clone(changes[:min(len(changes), maxChangesPerRevision)])
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (h *harness) lastChanges() (changes []string) {
@@ -18,17 +18,17 @@ func (h *harness) lastChanges() (changes []string) {
 
 func TestRevisionNamesChangedJobsAndKeys(t *testing.T) {
 	h := newHarness(t)
-	job := func(name, command string) *saltpeter.Job {
+	job := func(name, command string) *model.Job {
 		j := notifyingJob(name, 0)
 		j.Command = command
 		j.Written = fmt.Appendf(nil, `{"targets":"*","command":%q}`, command)
 		return j
 	}
-	h.configure(saltpeter.DefaultSettings(), job("edited", "a"), job("kept", "a"), job("removed", "a"))
+	h.configure(model.DefaultSettings(), job("edited", "a"), job("kept", "a"), job("removed", "a"))
 	addedMillis := h.now
 	h.now += 60_000
 
-	h.configure(saltpeter.DefaultSettings(), job("added", "a"), job("edited", "b"), job("kept", "a"))
+	h.configure(model.DefaultSettings(), job("added", "a"), job("edited", "b"), job("kept", "a"))
 
 	want := []string{"removed removed []", "edited changed [command]", "added added []"}
 	if got := h.lastChanges(); !slices.Equal(got, want) {
@@ -52,15 +52,15 @@ func TestKillOfMachineNamesItsUser(t *testing.T) {
 	}
 	h.endTargets(launch, 0)
 
-	isOther := func(e saltpeter.Event) bool { return e.Type != saltpeter.EventMachineKilled }
+	isOther := func(e model.Event) bool { return e.Type != model.EventMachineKilled }
 	kills := slices.DeleteFunc(h.events(), isOther)
 	if len(kills) != 1 || kills[0].Actor != "tester" || kills[0].Text != "m1, m2" {
 		t.Errorf("kills = %+v, want one by tester on m1 and m2", kills)
 	}
-	if got := h.target(saltpeter.TargetRef{Run: launch.Run, Target: 1}); got.Text != "killed by tester" {
+	if got := h.target(model.TargetRef{Run: launch.Run, Target: 1}); got.Text != "killed by tester" {
 		t.Errorf("m2 has the text %q, want the user's name", got.Text)
 	}
-	if got := h.target(saltpeter.TargetRef{Run: launch.Run}); got.State != saltpeter.OK || got.Text != "" {
+	if got := h.target(model.TargetRef{Run: launch.Run}); got.State != model.OK || got.Text != "" {
 		t.Errorf("m1 succeeded before the kill reached it, but is %s with the text %q", got.State, got.Text)
 	}
 }
@@ -71,14 +71,14 @@ func TestReplacedMachineNamesReplacingRun(t *testing.T) {
 
 	replacement := h.run(h.startOn([]string{"m2"}, "m2"))
 
-	want := killedByPrefix + saltpeter.KilledByNextStart + replacement.ID
-	if got := h.target(saltpeter.TargetRef{Run: launch.Run, Target: 1}); got.Text != want {
+	want := killedByPrefix + model.KilledByNextStart + replacement.ID
+	if got := h.target(model.TargetRef{Run: launch.Run, Target: 1}); got.Text != want {
 		t.Errorf("m2 has the text %q, want %q", got.Text, want)
 	}
 }
 
 func TestKilledRunFailsItsJobOnlyIfItHadFailed(t *testing.T) {
-	for code, want := range []saltpeter.RunClass{saltpeter.ClassKilled, saltpeter.ClassFailed} {
+	for code, want := range []model.RunClass{model.ClassKilled, model.ClassFailed} {
 		h := newReportingHarness(t, nil)
 		launch := h.launchManually("j", nil, "m1", "m2")
 		h.endTargets(launch, code)

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -39,7 +39,7 @@ func (s *state) durationStartMillis(r *run) int64 {
 
 // recordDuration adds the finished run r to the job's durations, unless a kill or a timeout has cut it short.
 func (s *state) recordDuration(j *job, r *run) {
-	wasCutShort := r.Counts[saltpeter.Killed]+r.Counts[saltpeter.TimedOut] > 0
+	wasCutShort := r.Counts[model.Killed]+r.Counts[model.TimedOut] > 0
 	if !s.leavesHangsToLeader() || wasCutShort || !r.commandEndedOnAnyMachine() {
 		return
 	}
@@ -73,8 +73,8 @@ func (s *state) isUnusuallyLong(j *job, r *run, durationMillis int64) bool {
 		return j.blockerOf(r).Hangs || j.isBlockedBy(r)
 	}
 	usual := j.usualDurationMillis()
-	isFirstSuccess := r.State == saltpeter.RunOK && j.LastOK == 0 && j.LastSuccessMillis == 0
-	isFirstResult := r.Counts[saltpeter.OK] > 0 && len(j.Durations.Longest) == 0 && usual == 0
+	isFirstSuccess := r.State == model.RunOK && j.LastOK == 0 && j.LastSuccessMillis == 0
+	isFirstResult := r.Counts[model.OK] > 0 && len(j.Durations.Longest) == 0 && usual == 0
 	return !isFirstSuccess && !isFirstResult && durationMillis >= unusualFactor*usual
 }
 

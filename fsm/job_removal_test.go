@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // removeJob activates the present configuration without the named job.
 func (h *harness) removeJob(name string) {
 	h.t.Helper()
-	var jobs []*saltpeter.Job
-	h.store.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	var jobs []*model.Job
+	h.store.View().Jobs("", func(status model.JobStatus) bool {
 		if status.Job.Name != name {
 			jobs = append(jobs, status.Job)
 		}
@@ -30,7 +30,7 @@ func TestRemovalBetweenBatchesIsReportedWithoutRecovery(t *testing.T) {
 	h.launchNext(first.Run)
 
 	h.assertReports("failed m2")
-	if state := h.run(first.Run).State; state != saltpeter.RunFailed {
+	if state := h.run(first.Run).State; state != model.RunFailed {
 		t.Errorf("run is %s, want failed", state)
 	}
 	if j, _ := h.store.state.jobs.Get("j"); j.Alert != nil || len(j.Problems) > 0 {
@@ -49,7 +49,7 @@ func TestCanceledWaitingRunIsSkipped(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newDiskHarness(t, func(j *saltpeter.Job) { j.Retry.Times = 1 })
+			h := newDiskHarness(t, func(j *model.Job) { j.Retry.Times = 1 })
 			holder := h.launchManually("holder", nil, "m1", "m2")
 			run, _ := h.launchRun("j", h.now/1000+1, "m1", "m2")
 
@@ -61,7 +61,7 @@ func TestCanceledWaitingRunIsSkipped(t *testing.T) {
 			if got := h.targetStates(run.Num); !slices.Equal(got, want) {
 				t.Errorf("machines = %q, want %q", got, want)
 			}
-			if r := h.run(run.Num); r.Class() != saltpeter.ClassSkipped || r.Text == "" || r.AwaitsRetry() {
+			if r := h.run(run.Num); r.Class() != model.ClassSkipped || r.Text == "" || r.AwaitsRetry() {
 				t.Errorf("run = %+v, want it skipped with a reason", r)
 			}
 			h.assertReports()
@@ -70,7 +70,7 @@ func TestCanceledWaitingRunIsSkipped(t *testing.T) {
 }
 
 func TestCanceledWaitingRunLeavesEarlierFailureToBeRepaired(t *testing.T) {
-	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	h := newDiskHarness(t, func(*model.Job) {})
 	failed := h.runEverywhere(1)
 	holder := h.launchManually("holder", nil, "m1")
 	run, _ := h.launchRun("j", h.now/1000+1, "m1")
@@ -88,8 +88,8 @@ func TestCanceledWaitingRunLeavesEarlierFailureToBeRepaired(t *testing.T) {
 
 func TestCanceledCatchUpKeepsItsMachinesAwaited(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{saltpeter.AllJobsResource: {Most: 1}}
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{model.AllJobsResource: {Most: 1}}
 	h.job.StopAfter.Machines = 1
 	h.configure(settings, h.job)
 	h.runScheduled(0, "a")
@@ -99,7 +99,7 @@ func TestCanceledCatchUpKeepsItsMachinesAwaited(t *testing.T) {
 	if launch := h.launchNext(run); launch != nil {
 		t.Fatalf("the paused job was launched on %v", launch.Machines)
 	}
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "j", Pause: true}))
 
 	h.now += 10 * time.Minute.Milliseconds()
 	h.assertCandidates("a")

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Each job stores when it last succeeded, and how long its last run took. The values remain after old runs are deleted,
@@ -16,13 +16,13 @@ import (
 // succeededAsFullRun reports whether r succeeded and did all of its job's work.
 func (s *state) succeededAsFullRun(r *run) bool {
 	// r must not have skipped a busy machine (Overlapping), because an earlier run may be stuck on that machine.
-	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
+	return r.State == model.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[model.Overlapping] == 0
 }
 
 // representativeDurationMillis returns the time from r's first launch to its end, in milliseconds. It returns 0 only if
 // r does not show how long the job normally takes, for example because r was killed.
 func (s *state) representativeDurationMillis(r *run) int64 {
-	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
+	if r.State != model.RunOK && r.State != model.RunFailed {
 		return 0
 	}
 	if !r.commandEndedOnAnyMachine() {
@@ -32,7 +32,7 @@ func (s *state) representativeDurationMillis(r *run) int64 {
 	// The run must have covered all of the job's machines.
 	allAttempts := r.CumulativeCounts()
 	isPartialRetry := allAttempts.Counted() > r.Counts.Counted() // Counted omits unfinished and skipped machines
-	leftOutMachines := r.Counts[saltpeter.Overlapping]+r.Counts[saltpeter.Lost] > 0 || s.wasStoppedByFailureLimit(r)
+	leftOutMachines := r.Counts[model.Overlapping]+r.Counts[model.Lost] > 0 || s.wasStoppedByFailureLimit(r)
 	if isPartialRetry || leftOutMachines || !s.isFullRunOfJob(r) {
 		return 0
 	}
@@ -42,7 +42,7 @@ func (s *state) representativeDurationMillis(r *run) int64 {
 // commandEndedOnAnyMachine reports whether the command has succeeded, failed or timed out on at least one of the run's
 // machines.
 func (r *run) commandEndedOnAnyMachine() bool {
-	return r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
+	return r.Counts[model.OK]+r.Counts[model.Failed]+r.Counts[model.TimedOut] > 0
 }
 
 // rebuildJobStats computes each job's last success and last duration from its recent runs. It is needed when the state

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // finishAfter ends the launched machines with the given exit codes after some seconds, and returns the end time.
-func (h *harness) finishAfter(seconds int64, launch *saltpeter.Launch, codes ...int) (endMillis int64) {
+func (h *harness) finishAfter(seconds int64, launch *model.Launch, codes ...int) (endMillis int64) {
 	h.t.Helper()
 	h.now += seconds * 1000
 	h.endTargets(launch, codes...)
@@ -27,7 +27,7 @@ func (h *harness) assertJobStats(after string, successMillis, durationSeconds in
 
 func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.finishAfter(1, h.launchManually("j", []string{"m1"}), 0)
 	h.assertJobStats("a trial on one machine", 0, 0)
 	success := h.finishAfter(10, h.launchManually("j", nil, "m1", "m2", "m3"), 0, 0, 0)
@@ -43,8 +43,8 @@ func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
 func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = saltpeter.OverlapMachine
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Overlap = model.OverlapMachine
+	h.configure(model.DefaultSettings(), j)
 	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
 	h.finishAfter(1, h.launchManually("j", nil, "m1", "hanging"), 0)
 	h.assertJobStats("a run that skipped a busy machine", 0, 0)
@@ -53,9 +53,9 @@ func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
 func TestJobStatsWithRetries(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Retry = saltpeter.Retry{Times: 2, Delay: time.Second}
-	h.configure(saltpeter.DefaultSettings(), j)
-	retry := func(failed *saltpeter.Launch) *saltpeter.Launch {
+	j.Retry = model.Retry{Times: 2, Delay: time.Second}
+	h.configure(model.DefaultSettings(), j)
+	retry := func(failed *model.Launch) *model.Launch {
 		h.now += 1000
 		_, launch := h.launchRetry(failed.Run)
 		return launch
@@ -71,7 +71,7 @@ func TestJobStatsWithRetries(t *testing.T) {
 
 func TestJobStatsIgnoreKilledAndEmptyRuns(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	success := h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 0)
 	killed := h.launchManually("j", nil, "m1", "m2")
 	h.finishAfter(2, killed, 0)
@@ -81,15 +81,15 @@ func TestJobStatsIgnoreKilledAndEmptyRuns(t *testing.T) {
 	h.assertJobStats("a run that reached no machine", success, 10)
 	h.finishAfter(60, h.launchManually("j", nil, "m1", "m3"), 0, asLost)
 	h.assertJobStats("a run that lost a machine", success, 10)
-	empty := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "empty"}}).(RunStarted)
-	mustAccept(t, h.applyAsLeader(&EndRun{Run: empty.Run, State: saltpeter.RunNoTargets}))
+	empty := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "empty"}}).(RunStarted)
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: empty.Run, State: model.RunNoTargets}))
 	h.assertJobStats("a run without machines", success, 10)
 }
 
 // A late success is dated at the end of its run, and never replaces a newer success.
 func TestJobStatsWithLateResults(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	older := h.launchManually("j", nil, "m1")
 	h.finishAfter(10, older, asLost)
 	newer := h.launchManually("j", nil, "m1")
@@ -104,8 +104,8 @@ func TestJobStatsWithLateResults(t *testing.T) {
 func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = saltpeter.OverlapMachine
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Overlap = model.OverlapMachine
+	h.configure(model.DefaultSettings(), j)
 	h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 1)
 	hanging := h.launchManually("j", nil, "m1", "m2")
 	h.requestGrant(hanging, 1, 2)
@@ -116,7 +116,7 @@ func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
 
 func TestJobStatsOutliveRuns(t *testing.T) {
 	h := newHarnessWithRules(t, noRules)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 2 }), testJob("j"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 2 }), testJob("j"))
 	mustAccept(t, h.apply(NewestRules())) // after the limit is set, so that it applies without a delay
 	full := h.launchManually("j", nil, "m1", "m2")
 	success := h.finishAfter(10, full, 0, 0)
@@ -136,7 +136,7 @@ func TestJobStatsOutliveRuns(t *testing.T) {
 // upgrade. A restore keeps a success that is newer than the backup.
 func TestJobStatsAfterUpgradeAndRestore(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules4{})
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	success := h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 0)
 	h.finishAfter(20, h.launchManually("j", nil, "m1", "m2"), 0, 1)
 	h.finishAfter(1, h.launchManually("j", []string{"m1"}), 0)

@@ -4,16 +4,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A known failure survives further failures and a snapshot. Only a success, or a user, clears it.
 func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	markKnown := &MarkKnown{Job: "j", Remark: "disk is ordered"}
-	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || r.Code != saltpeter.CodeConflict {
+	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || r.Code != model.CodeConflict {
 		t.Errorf("job without runs: got %+v, want a refusal with CodeConflict", r)
 	}
 
@@ -48,12 +48,12 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	mustAccept(t, h.apply(markKnown))
 	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))
 	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))
-	eventCounts := map[saltpeter.EventType]int{}
+	eventCounts := map[model.EventType]int{}
 	for _, e := range h.events() {
 		eventCounts[e.Type]++
 	}
-	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownFailureSet] != 2 ||
-		eventCounts[saltpeter.EventKnownFailureCleared] != 2 {
+	if h.jobStatus("j").Known != nil || eventCounts[model.EventKnownFailureSet] != 2 ||
+		eventCounts[model.EventKnownFailureCleared] != 2 {
 		t.Errorf("Known = %+v, event counts = %v; want nil, 2 set and 2 cleared", h.jobStatus("j").Known, eventCounts)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job that exceeds finish_within raises one alert, which ends when the job finishes. The time counts from when the
@@ -12,8 +12,8 @@ import (
 func TestMarkLateRaisesOneAlert(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 3, "ops")
-	j.FinishWithin, j.Retry = time.Hour, saltpeter.Retry{Times: 1, Delay: 2 * time.Hour}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.FinishWithin, j.Retry = time.Hour, model.Retry{Times: 1, Delay: 2 * time.Hour}
+	h.configure(model.DefaultSettings(), j)
 
 	r, launch := h.launchRun("j", h.now/1000+1, "m")
 	lateRuns := func() []uint64 { return h.store.View().LateRuns(h.now, 9) }
@@ -46,7 +46,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.FinishWithin = time.Minute
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 
 	run := func(durationMillis int64, leaderChecks bool) {
 		r, launch := h.launchRun("j", h.now/1000+1, "m")
@@ -90,25 +90,25 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 // A cluster alert notifies users once when it begins and once when it ends, even across leader changes.
 func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
-	salt := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}
-	window := saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}
+	settings := model.DefaultSettings()
+	salt := model.Alert{Kind: model.AlertSalt, Text: "no master"}
+	window := model.Alert{Kind: model.AlertMaintenance, Name: "all"}
 
 	// No channel is configured yet, so this notifies no one.
-	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt}}))
+	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []model.Alert{salt}}))
 	settings.Notify = []string{"ops"}
 	h.configure(settings)
 
 	for range 2 {
-		mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt, window}}))
+		mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []model.Alert{salt, window}}))
 		h.term++
 	}
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops")
 
-	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{window}}))
+	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []model.Alert{window}}))
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops", "alert-ended salt  ops")
-	var remaining []saltpeter.JobAlert
-	h.store.View().Alerts(func(a saltpeter.JobAlert) bool {
+	var remaining []model.JobAlert
+	h.store.View().Alerts(func(a model.JobAlert) bool {
 		remaining = append(remaining, a)
 		return true
 	})
@@ -116,6 +116,6 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 		t.Errorf("open alerts = %+v, want only the maintenance alert, with its time", remaining)
 	}
 
-	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}),
-		saltpeter.CodeTooLarge)
+	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]model.Alert, maxClusterAlerts+1)}),
+		model.CodeTooLarge)
 }

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Before Rules6, a job had one alert, which was raised or ended when a run finished.
 
@@ -24,9 +24,9 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 		return
 	}
 
-	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
+	event := model.Event{Run: r.ID, Ref: model.TargetRef{Run: r.Num}, Text: r.Text}
 	switch {
-	case r.State == saltpeter.RunOK:
+	case r.State == model.RunOK:
 		j.FailureStreak = 0
 		a.updateAlertAfterSuccess(j, r, event)
 	case countsAsJobFailure(r):
@@ -36,7 +36,7 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 
 // recordFailureAndAlert handles a failed run that will not be retried. It increments the job's count of consecutive
 // failures, and raises an alert. Set alreadyFailed if the run has been counted before, so that it isn't counted twice.
-func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
+func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event model.Event) {
 	// A run that a restore or recovery ends doesn't extend a streak. A restore keeps the cluster's current streak,
 	// which may already include that run.
 	mayBeCounted := a.changingEpoch && j.FailureStreak > 0 && a.s.rulesActive(CodeRules5)
@@ -52,10 +52,10 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	// The alert says how many machines succeeded (OK), out of how many (Counted). It leaves out the skipped machines,
 	// and the unreachable ones that the job tolerates (Ignored).
 	allAttempts := r.CumulativeCounts()
-	event.OK = int(allAttempts[saltpeter.OK])
+	event.OK = int(allAttempts[model.OK])
 	event.Counted = allAttempts.Counted() - r.Ignored
 	event.Code = j.FailureStreak // in this kind of alert, Code holds the number of consecutive failures
-	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
+	a.raiseAlertForFailureAt(j, model.AlertFailed, event, failedMillis)
 }
 
 // firstFailureMillis returns the time at which the first attempt of the run r ended, or anyTime if that is unknown.
@@ -78,8 +78,8 @@ func (s *state) firstFailureMillis(r *run) int64 {
 func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
 	// The loop below sees only r's own machines, so give up if others failed in an earlier attempt.
 	allAttempts := r.CumulativeCounts()
-	failedInAllAttempts := allAttempts.Counted() - int(allAttempts[saltpeter.OK])
-	failedInThisAttempt := r.Counts.Counted() - int(r.Counts[saltpeter.OK])
+	failedInAllAttempts := allAttempts.Counted() - int(allAttempts[model.OK])
+	failedInThisAttempt := r.Counts.Counted() - int(r.Counts[model.OK])
 	if failedInAllAttempts != failedInThisAttempt {
 		return false
 	}
@@ -87,7 +87,7 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 	anyFailed := false
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		if t.State == saltpeter.OK || t.State.IsSkipped() {
+		if t.State == model.OK || t.State.IsSkipped() {
 			continue
 		}
 		w := s.windows.activeForMachine(t.machineName(), nowMillis)
@@ -100,20 +100,20 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 }
 
 // raiseAlert raises an alert for j, unless something suppresses it, such as maintenance that is active now.
-func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
+func (a *applier) raiseAlert(j *job, kind model.AlertKind, e model.Event) {
 	a.raiseAlertForFailureAt(j, kind, e, anyTime)
 }
 
 // raiseAlertForFailureAt raises an alert about a failure of j that happened at failedMillis. The alert may be
 // suppressed, for example by maintenance that had already begun at that time.
-func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e saltpeter.Event, failedMillis int64) {
+func (a *applier) raiseAlertForFailureAt(j *job, kind model.AlertKind, e model.Event, failedMillis int64) {
 	def := a.s.definitionByDigest(j.Digest).job
 	// Runs that end because of a restore or recovery raise no alerts.
 	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, failedMillis, a.env.Millis) {
 		return
 	}
 
-	e.Type = saltpeter.EventAlertRaised
+	e.Type = model.EventAlertRaised
 	e.Job = j.Name
 	e.Group = j.Group
 	e.State = string(kind)
@@ -121,7 +121,7 @@ func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e sal
 	e.Since = a.env.Millis
 	a.emitAlertEvent(e)
 
-	j.Alert = &saltpeter.Alert{
+	j.Alert = &model.Alert{
 		Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify,
 	}
 }
@@ -129,7 +129,7 @@ func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e sal
 // shouldRaiseAlert reports whether to raise an alert of the given kind for j at nowMillis. failedMillis is when the
 // failure happened.
 func (s *state) shouldRaiseAlert(
-	j *job, def *saltpeter.Job, kind saltpeter.AlertKind, failedMillis, nowMillis int64,
+	j *job, def *model.Job, kind model.AlertKind, failedMillis, nowMillis int64,
 ) bool {
 	hasChannels := len(def.Notify) > 0
 	alreadyRaised := j.Alert != nil && j.Alert.Kind == kind
@@ -139,7 +139,7 @@ func (s *state) shouldRaiseAlert(
 	}
 
 	// Wait for notify_after failures in a row. An alert about a late job doesn't wait.
-	if kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter {
+	if kind != model.AlertLate && j.FailureStreak < def.NotifyAfter {
 		return false
 	}
 
@@ -149,13 +149,13 @@ func (s *state) shouldRaiseAlert(
 }
 
 // endAlert ends j's alert, if it has one, and notifies the channels that received it.
-func (a *applier) endAlert(j *job, e saltpeter.Event) {
+func (a *applier) endAlert(j *job, e model.Event) {
 	alert := j.Alert
 	if alert == nil {
 		return
 	}
 
-	e.Type = saltpeter.EventAlertEnded
+	e.Type = model.EventAlertEnded
 	e.Job = j.Name
 	e.Group = j.Group
 	e.State = string(alert.Kind)
@@ -170,23 +170,23 @@ func (a *applier) endAlert(j *job, e saltpeter.Event) {
 // the job's latest finished run.
 func (a *applier) clearKnownFailureIfOK(r *run) {
 	j := a.s.mutableJob(r.Job)
-	if j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
+	if j != nil && r.State == model.RunOK && j.StatusRun == r.Num {
 		const noActor = ""
 		a.clearKnownFailure(j, noActor)
 	}
 }
 
-func (a *applier) alertOnMissedStartLegacy(j *job, skip *saltpeter.Skip, missed int) {
+func (a *applier) alertOnMissedStartLegacy(j *job, skip *model.Skip, missed int) {
 	if a.s.rulesActive(CodeRules3) {
 		a.s.recordMissedStart(j.Name)
 		isRestoreOrRecovery := a.changingEpoch
-		if skip.Reason == saltpeter.SkipMissed && j.Active && !isRestoreOrRecovery {
+		if skip.Reason == model.SkipMissed && j.Active && !isRestoreOrRecovery {
 			const noFailedRun = ""
 			a.triggerOnFailureJobs(j.Name, noFailedRun)
 		}
 	}
 
-	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{
+	a.raiseAlert(j, model.AlertMissed, model.Event{
 		Text:    skip.Reason.String(),
 		Code:    int(skip.First), // the first scheduled time that was missed
 		Counted: missed,

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // One scheduled run can be followed by two kinds of run. A retry repeats the job on the machines that failed. A
 // catch-up run starts it late on the machines that were unreachable (see catch_up.go). This file calls such runs
@@ -35,7 +35,7 @@ func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	// A retry refers to the scheduled run in Attempt.First, and a catch-up run refers to it in Parent.
 	scheduledRunID := r.Attempt.First
 	original := s.firstAttemptOf(failedRun)
-	isSibling := original.Cause == saltpeter.CauseCatchUp && original.Parent == scheduledRunID
+	isSibling := original.Cause == model.CauseCatchUp && original.Parent == scheduledRunID
 	if !isSibling {
 		return false
 	}
@@ -46,5 +46,5 @@ func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	}
 	// In the catch-up run itself, a machine that was just unreachable again doesn't count.
 	i, isTarget := failedRun.findMachine(failure.Machine)
-	return isTarget && failedRun.targetAt(i).State != saltpeter.Unreachable
+	return isTarget && failedRun.targetAt(i).State != model.Unreachable
 }

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Before Rules6, a job is failing while it has a confirmed failure: a machine that failed in a failed run, and has not
@@ -30,7 +30,7 @@ type outcomeChange struct {
 // depend on j's success or failure.
 func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	s := a.s
-	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
+	event := model.Event{Run: r.ID, Ref: model.TargetRef{Run: r.Num}, Text: r.Text}
 	isLastAttempt := !r.TriedAgain() // if a retry is scheduled or has started, the retry decides
 	switch {
 	case change.recovered:
@@ -50,7 +50,7 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	// A successful full run starts the dependent jobs even if other failures are open by now. After a late change, that
 	// holds only for the job's newest run.
 	isCurrent := change.justFinished || j.isNewestRun(r)
-	fullRunSucceeded := isCurrent && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
+	fullRunSucceeded := isCurrent && r.State == model.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
 	// A retry's success is not enough if a catch-up run failed, because the retry left out those machines.
 	if change.recovered || (fullRunSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
@@ -71,10 +71,10 @@ func (s *state) isSupersededByNewerSuccess(j *job, r *run) bool {
 
 // markJobHealthy records that a job is no longer failing, now that the run r has finished. It updates the job's alert
 // and cancels the job's retries.
-func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
+func (a *applier) markJobHealthy(j *job, r *run, event model.Event) {
 	j.StatusRun = r.Num
 	// r may have failed on machines that other runs have fixed since. Show the last success then.
-	if r.State != saltpeter.RunOK && j.LastOK != 0 {
+	if r.State != model.RunOK && j.LastOK != 0 {
 		j.StatusRun = j.LastOK
 	}
 
@@ -89,7 +89,7 @@ func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
 
 // markJobFailing updates the job's status to reflect its newest failed run. If r is one of the reasons that the job is
 // failing, it also raises an alert and triggers the on-failure jobs.
-func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event saltpeter.Event) {
+func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event model.Event) {
 	if newest := a.s.newestFailedRun(j.Name); newest != 0 {
 		j.StatusRun = newest
 	}
@@ -101,19 +101,19 @@ func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event sal
 
 // updateStatusWithoutRecovery updates a job's status after a run that counts as neither a failure nor a recovery. An
 // example is a successful run on a few machines of a job that was already healthy.
-func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChange, event saltpeter.Event) {
+func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChange, event model.Event) {
 	s := a.s
-	succeeded := r.State == saltpeter.RunOK
+	succeeded := r.State == model.RunOK
 
 	statusRun, _ := s.runs.Get(j.StatusRun)
 	isNewFullRun := change.justFinished && s.isFullRunOfJob(r)
-	improvesStatus := statusRun == nil || (succeeded && statusRun.State != saltpeter.RunOK)
+	improvesStatus := statusRun == nil || (succeeded && statusRun.State != model.RunOK)
 	if isNewFullRun || improvesStatus {
 		j.StatusRun = r.Num
 	}
 
 	// A success on only some machines can still raise or end an alert about its own lateness.
-	hasOwnLateAlert := j.Alert != nil && j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
+	hasOwnLateAlert := j.Alert != nil && j.Alert.Kind == model.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
 	mayChangeAlert := j.Alert == nil || hasOwnLateAlert
 	if j.Active && succeeded && mayChangeAlert {
 		a.updateAlertAfterSuccess(j, r, event)
@@ -130,8 +130,8 @@ func (a *applier) hasRecovered(j *job, r *run) bool {
 
 	// A partly failed run counts too, because other runs may have cleared its failures.
 	counts := r.CumulativeCounts()
-	partlySucceeded := r.State == saltpeter.RunFailed && counts[saltpeter.OK] > 0
-	succeeded := r.State == saltpeter.RunOK || partlySucceeded
+	partlySucceeded := r.State == model.RunFailed && counts[model.OK] > 0
+	succeeded := r.State == model.RunOK || partlySucceeded
 	return succeeded && !a.s.hasConfirmedFailure(j.Name, anyRun)
 }
 
@@ -157,7 +157,7 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 		if s.isFullRunOfJob(r) {
 			// A successful retry may have left out a machine that failed in a catch-up run. The job is then still
 			// failing. j.CatchUp is nil unless the job has waited for unreachable machines.
-			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
+			mayAwaitCatchUp := r.State == model.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
 			return countsAsJobFailure(r) || mayAwaitCatchUp
 		}
 	}
@@ -196,7 +196,7 @@ func (a *applier) updateJobStats(j *job, r *run, change outcomeChange) {
 	// A late result must not replace a newer success. But a run that has just finished always replaces the stored time,
 	// because that time may come from a clock that was ahead.
 	isNewest := change.justFinished || r.EndedMillis > j.LastSuccessMillis
-	skippedBusyMachine := r.Counts[saltpeter.Overlapping] > 0
+	skippedBusyMachine := r.Counts[model.Overlapping] > 0
 	// Even a run on only some machines counts as a success if it has made the job healthy (change.recovered).
 	recovered := change.recovered && !skippedBusyMachine
 	succeeded := a.s.succeededAsFullRun(r) && !a.s.hasFailedSiblingCatchUp(r)
@@ -215,7 +215,7 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 	if !a.s.rulesActive(CodeRules3) {
 		// A run covers the whole job if it is not limited to certain machines, or if it retries such a run.
 		wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-		succeeded := r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
+		succeeded := r.State == model.RunOK && wholeJob && !r.TriedAgain()
 		if !succeeded || len(dependents) == 0 {
 			return
 		}
@@ -284,7 +284,7 @@ func (a *applier) recomputeOutcomeLegacy(r *run) {
 
 	// Check this first, because canceling the retry can change the answer.
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
-	if r.State == saltpeter.RunOK && r.awaitsRetry() {
+	if r.State == model.RunOK && r.awaitsRetry() {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(lateSuccessText))
 	}
 

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Before Rules6, an alert about a late run took the place of any other alert of its job.
 
@@ -25,7 +25,7 @@ func (s *state) isLateAlertAllowed(j *job, r *run, nowMillis int64) bool {
 		j = &withoutAlert
 	}
 	const failedMillis = anyTime // lateness has no time of failure, so any active maintenance suppresses the alert
-	return s.shouldRaiseAlert(j, def, saltpeter.AlertLate, failedMillis, nowMillis)
+	return s.shouldRaiseAlert(j, def, model.AlertLate, failedMillis, nowMillis)
 }
 
 // lateAlertIntervalMillis is the minimum time between two alerts about a job that keeps running late.
@@ -36,7 +36,7 @@ const lateAlertIntervalMillis = 3600 * 1000
 func (s *state) hasStaleLateAlert(j *job, r *run, nowMillis int64) bool {
 	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert
-	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
+	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != model.AlertLate {
 		return false
 	}
 
@@ -60,11 +60,11 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 
 // updateAlertAfterSuccess updates the job's alert after a successful run. Normally the alert ends. If the run finished
 // late, an alert about lateness may stay open or be raised.
-func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
+func (a *applier) updateAlertAfterSuccess(j *job, r *run, event model.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
 
 	// Any success ends an alert that is not about lateness. endAlert sets j.Alert to nil.
-	if j.Alert != nil && j.Alert.Kind != saltpeter.AlertLate {
+	if j.Alert != nil && j.Alert.Kind != model.AlertLate {
 		a.endAlert(j, event)
 	}
 
@@ -95,9 +95,9 @@ func (a *applier) raiseLateAlert(j *job, r *run, text string) {
 	if a.s.hasStaleLateAlert(j, r, a.env.Millis) {
 		j.Alert = nil // make room for the new alert, without announcing the end of the old one
 	}
-	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{
+	a.raiseAlert(j, model.AlertLate, model.Event{
 		Run:  r.ID,
-		Ref:  saltpeter.TargetRef{Run: r.Num},
+		Ref:  model.TargetRef{Run: r.Num},
 		Code: int(a.s.scheduledMillis(r) / 1000), // in this kind of alert, Code holds the run's due time
 		Text: text,
 	})

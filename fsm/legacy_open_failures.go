@@ -3,7 +3,7 @@ package fsm
 import (
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file decides whether a job is failing, from Rules3 to Rules5. The job's last run is not enough for that, because
@@ -88,7 +88,7 @@ func (s *state) updateFailuresFromTarget(r *run, t *target) {
 		return
 	}
 	switch {
-	case t.State == saltpeter.OK:
+	case t.State == model.OK:
 		s.clearMachineFailure(r.Job, t.machineName(), r.Num)
 	case t.isFailure():
 		failure := openFailure{Job: r.Job, Machine: t.machineName()}
@@ -126,13 +126,13 @@ func (s *state) updateFailuresFromRun(r *run) {
 
 	isFullRun := s.isFullRunOfJob(r)
 	switch {
-	case r.State == saltpeter.RunOK && isFullRun:
+	case r.State == model.RunOK && isFullRun:
 		s.clearFailuresAfterFullRun(r)
 	case r.numTargets() == 0:
 		s.recordFailuresOfRunWithoutTargets(r)
 	default:
 		s.confirmFailuresOfRun(r)
-		if r.State == saltpeter.RunFailed && isFullRun {
+		if r.State == model.RunFailed && isFullRun {
 			// The job did start this time, so from now on only the failures of its machines matter.
 			s.clearMachineFailure(r.Job, noMachine, r.Num)
 			s.clearReplacedMachineFailures(r)
@@ -151,7 +151,7 @@ func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
 	switch {
 	case len(r.Machines) == 0:
 		s.recordLaunchFailure(r, noMachine)
-	case r.State == saltpeter.RunLaunchFailed:
+	case r.State == model.RunLaunchFailed:
 		for _, machine := range r.Machines {
 			s.recordLaunchFailure(r, machine)
 		}
@@ -182,9 +182,9 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 
 	// Find the machines that r skipped because another run was busy there.
 	busy := make(map[string]bool)
-	busyCount := int(r.Counts[saltpeter.Overlapping]) // lets the loop stop once it has found them all
+	busyCount := int(r.Counts[model.Overlapping]) // lets the loop stop once it has found them all
 	for i := uint32(0); i < r.numTargets() && len(busy) < busyCount; i++ {
-		if t := r.targetAt(i); t.State == saltpeter.Overlapping {
+		if t := r.targetAt(i); t.State == model.Overlapping {
 			busy[t.machineName()] = true
 		}
 	}
@@ -208,7 +208,7 @@ func (s *state) confirmFailuresOfRun(r *run) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		// r.Ignored counts the unreachable machines that the job tolerates.
-		tolerated := t.State == saltpeter.Unreachable && r.Ignored > 0
+		tolerated := t.State == model.Unreachable && r.Ignored > 0
 		if !t.isFailure() || tolerated {
 			continue
 		}
@@ -239,7 +239,7 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 
 // reassignFailuresToNewerRuns keeps a retry of r off the machines where a newer run of the same job is active. If r
 // failed on such a machine, the newer run becomes responsible for that failure. Call it before retrying r.
-func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
+func (s *state) reassignFailuresToNewerRuns(r *run, def *model.Job) {
 	// Clusters that haven't activated Rules5 don't hand failures over.
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap || s.usesStarts() {
 		return

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The state tracks the machines on which each job has failed and not succeeded since (see legacy_open_failures.go).
@@ -43,7 +43,7 @@ func (s *state) rebuildFailuresOfJob(j *job) {
 	}
 
 	// A missed start has no run to replay, but its alert shows that it happened.
-	if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
+	if j.Alert != nil && j.Alert.Kind == model.AlertMissed {
 		s.recordMissedStart(j.Name)
 	}
 
@@ -63,7 +63,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 		if !ok || !r.State.Final() || r.TriedAgain() {
 			continue
 		}
-		if r.State != saltpeter.RunOK && !countsAsJobFailure(r) {
+		if r.State != model.RunOK && !countsAsJobFailure(r) {
 			continue
 		}
 		from = num

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Everything that users and clients can add to the state has a limit, set above what any fleet needs (see
@@ -74,27 +74,27 @@ func (s *state) maxInMemoryTargets() int {
 
 // MaxStoredOutput returns how many bytes of output are stored at most for one machine in one run of the given job. The
 // limit only guards against faulty wrappers. A correct wrapper sends at most 1.5 times the job's output_limit.
-func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
+func MaxStoredOutput(job *model.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
 // maxStoredChunks returns how many output chunks one machine may store during a run of the given job. The limit guards
 // against faulty wrappers. A correct wrapper never reaches it, because every chunk holds at least one byte, and
 // truncation adds only a few chunks.
-func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
+func maxStoredChunks(job *model.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
 // checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.
-func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
+func (a *applier) checkWindowLimit(windows ...model.Window) *Refusal {
 	// Clusters that haven't activated Rules1 have no limit.
 	if !a.s.rulesActive(limitsWindows) {
 		return nil
 	}
 	// Windows from the configuration files and windows that have ended don't count.
-	countsForLimit := func(w *saltpeter.Window) bool { return !w.File && w.IsOpen(a.env.Millis) }
+	countsForLimit := func(w *model.Window) bool { return !w.File && w.IsOpen(a.env.Millis) }
 
 	// A window that replaces an existing one adds nothing. A planned window replaces only one with the same start.
 	added := 0
 	for i := range windows {
 		w := &windows[i]
-		isReplaced := func(old *saltpeter.Window) bool {
+		isReplaced := func(old *model.Window) bool {
 			sameStart := !w.Planned || old.FromMillis == w.FromMillis
 			return countsForLimit(old) && old.Pause == w.Pause && sameStart && mayReplace(a.windowOwner(), old)
 		}
@@ -115,13 +115,13 @@ func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	refusal := newRefusal(saltpeter.CodeTooMany,
+	refusal := newRefusal(model.CodeTooMany,
 		"%d maintenances and pauses are on or planned (limit %d)", existing, maxOpenWindows)
 	return refusal.withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
 // checkManualRunLimits rejects a manual run of j if the run would exceed one of the state's limits.
-func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
+func (a *applier) checkManualRunLimits(j *job, req *model.StartRequest) *Refusal {
 	s := a.s
 	// Clusters that haven't activated Rules1 have no limits.
 	if !s.rulesActive(limitsActiveRuns) {
@@ -129,20 +129,20 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 	}
 
 	if limit := s.activeRunLimit(j); j.ActiveRuns >= limit {
-		refusal := newRefusal(saltpeter.CodeTooMany,
+		refusal := newRefusal(model.CodeTooMany,
 			"not started: %d runs of the job are unfinished (limit %d)", j.ActiveRuns, limit)
 		return refusal.withHint("see: %s; a timeout ends commands that hang", s.formatCommandHint("runs", j.Name))
 	}
 
 	// Each manual run stores an idempotency key for a day.
 	if keyCount := s.startKeys.Len(); keyCount >= maxIdempotencyKeys {
-		refusal := newRefusal(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached", keyCount)
+		refusal := newRefusal(model.CodeTooMany, "the limit of %d manual runs per day is reached", keyCount)
 		return refusal.withHint("give the job a schedule, or start one run for many machines")
 	}
 
 	// s.namedMachines counts the machine names in all runs that have no targets yet.
 	if limit := s.maxInMemoryTargets(); s.namedMachines+len(req.Machines) > limit {
-		refusal := newRefusal(saltpeter.CodeTooMany,
+		refusal := newRefusal(model.CodeTooMany,
 			"runs without resolved targets already list %d machines (limit %d)", s.namedMachines, limit)
 		return refusal.withHint("find out why they have none: spctl runs; spctl doctor")
 	}

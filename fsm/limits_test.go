@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newConfiguredHarness returns a harness with the given settings and jobs, in which the newest rules are active.
-func newConfiguredHarness(t *testing.T, settings saltpeter.Settings, jobs ...*saltpeter.Job) *harness {
+func newConfiguredHarness(t *testing.T, settings model.Settings, jobs ...*model.Job) *harness {
 	t.Helper()
 	h := newHarnessWithRules(t, noRules)
 	h.configure(settings, jobs...)
@@ -19,11 +19,11 @@ func newConfiguredHarness(t *testing.T, settings saltpeter.Settings, jobs ...*sa
 }
 
 func TestOpenWindowLimit(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("j"))
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("j"))
 	halfOfLimit := func(prefix string) *SetWindows {
 		c := &SetWindows{}
 		for i := range maxOpenWindows / 2 {
-			c.Windows = append(c.Windows, saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(prefix, i)})
+			c.Windows = append(c.Windows, model.Window{Scope: model.ScopeMachine, Name: fmt.Sprint(prefix, i)})
 		}
 		return c
 	}
@@ -32,40 +32,40 @@ func TestOpenWindowLimit(t *testing.T) {
 		mustAccept(t, h.apply(halfOfLimit("a")))
 		mustAccept(t, h.apply(halfOfLimit("b")))
 	}
-	extra := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "c"}}
-	mustReject(t, h.apply(extra), saltpeter.CodeTooMany)
-	mustReject(t, h.apply(&SetWindows{Windows: []saltpeter.Window{extra.Window}}), saltpeter.CodeTooMany)
-	mustReject(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}),
-		saltpeter.CodeTooMany)
+	extra := &SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "c"}}
+	mustReject(t, h.apply(extra), model.CodeTooMany)
+	mustReject(t, h.apply(&SetWindows{Windows: []model.Window{extra.Window}}), model.CodeTooMany)
+	mustReject(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}}),
+		model.CodeTooMany)
 	mustAccept(t,
-		h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a0", Reason: "another"}}))
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a0"}))
+		h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a0", Reason: "another"}}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeMachine, Name: "a0"}))
 	mustAccept(t, h.apply(extra))
 }
 
 func TestManualRunLimits(t *testing.T) {
 	job := testJob("j")
 	job.AllowOverlap = true
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.HistoryTargets = 150
 	h := newConfiguredHarness(t, settings, job)
 
 	n := 0
 	start := func(machines ...string) any {
 		n++
-		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
+		return h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
 	}
 
 	names := strings.Split(strings.Repeat("m,", 99)+"m", ",")
 	mustAccept(t, start(names...))
-	mustReject(t, start(names...), saltpeter.CodeTooMany)
+	mustReject(t, start(names...), model.CodeTooMany)
 	for range 149 {
 		mustAccept(t, start())
 	}
-	mustReject(t, start(), saltpeter.CodeTooMany)
+	mustReject(t, start(), model.CodeTooMany)
 	h.now += 1000
 
-	if res := h.claim("j", t0+1); res.Skip != saltpeter.SkipOverlap {
+	if res := h.claim("j", t0+1); res.Skip != model.SkipOverlap {
 		t.Errorf("claim = %+v, want SkipOverlap", res)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 var monthBackup = flag.String("month-backup", "",
@@ -25,7 +25,7 @@ func BenchmarkMonth(b *testing.B) {
 		"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}, "fleet": {1, 8750, 10_000},
 	} {
 		b.Run(name, func(b *testing.B) {
-			settings := saltpeter.DefaultSettings()
+			settings := model.DefaultSettings()
 			settings.Auth = "none" // so that a node that restores the backup can be queried at once
 			settings.HistoryTargets = max(settings.HistoryTargets, 2*shape.runs*shape.machines)
 			h := newBenchHarness(b, shape.jobs, settings)
@@ -34,7 +34,7 @@ func BenchmarkMonth(b *testing.B) {
 			gcTime := timeCall(runtime.GC)
 			for b.Loop() {
 				found := 0
-				v.FindRuns(saltpeter.RunFilter{Machine: "m-0"}, func(*saltpeter.Run, *saltpeter.Target) bool {
+				v.FindRuns(model.RunFilter{Machine: "m-0"}, func(*model.Run, *model.Target) bool {
 					found++
 					return found < 50
 				})
@@ -86,13 +86,13 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		r.Actor = "schedule"
 		r.Origin = "node sp-1"
 		a.registerNewRun(j, r)
-		r.State = saltpeter.RunRunning
+		r.State = model.RunRunning
 		r.StartedMillis = a.env.Millis + 5
 		r.Selected = machines
 		r.BatchSize = machines
 		r.AllSelected = true
-		s.LastLaunch = saltpeter.LaunchID(r.StartedMillis * 1000)
-		r.Batches = []saltpeter.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
+		s.LastLaunch = model.LaunchID(r.StartedMillis * 1000)
+		r.Batches = []model.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
 		if rng.IntN(runs) < machines {
 			reboot(&fleet[rng.IntN(machines)])
 		}
@@ -100,12 +100,12 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		for i := range fleet {
 			t := &fleet[i]
 			t.targetStatus = targetStatus{
-				State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + rng.Int64N(1000),
+				State: model.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + rng.Int64N(1000),
 			}
 			t.StartedMillis = t.GrantedMillis + rng.Int64N(30)
 			t.EndedMillis = t.StartedMillis + 2000 + rng.Int64N(1000)
 			if rng.IntN(100) == 0 {
-				t.State, t.Code = saltpeter.Failed, 1
+				t.State, t.Code = model.Failed, 1
 			}
 			a.env.Millis = max(a.env.Millis, t.EndedMillis)
 			r.Batches[0].Targets = append(r.Batches[0].Targets, uint32(i))

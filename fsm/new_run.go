@@ -4,16 +4,16 @@ import (
 	"sort"
 	"strconv"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newRun creates a run of the given job. The run's ID is derived from idSecond, a Unix time. The caller must add the
 // run to the state with registerNewRun.
-func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
+func (a *applier) newRun(j *job, def *model.Job, idSecond int64) *run {
 	s := a.s
 	s.LastRun++
 	settings := &s.revision.Settings
-	return &run{gen: s.gen, Run: saltpeter.Run{
+	return &run{gen: s.gen, Run: model.Run{
 		Num:             s.LastRun,
 		ID:              s.unusedRunID(j.Name, idSecond),
 		Job:             j.Name,
@@ -53,7 +53,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	}
 
 	a.markRunChanged(r.Num)
-	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
+	a.emitRunEvent(r, model.Event{Type: model.EventRunClaimed, Actor: r.Actor})
 	a.killReplacedRunsAtCreation(r)
 }
 

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job can send the output of its machines to notification channels (notify_output). The state machine only
@@ -34,7 +34,7 @@ func (a *applier) emitRunOutputEvent(r *run) {
 	}
 
 	// The event counts the machines that it covers, and refers to the first one.
-	e := saltpeter.Event{Channels: channels}
+	e := model.Event{Channels: channels}
 	isFirst := true
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
@@ -61,9 +61,9 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	if len(channels) == 0 || !a.s.hasOutputToSend(t) {
 		return
 	}
-	e := saltpeter.Event{
+	e := model.Event{
 		Channels: channels,
-		Ref:      saltpeter.TargetRef{Target: i},
+		Ref:      model.TargetRef{Target: i},
 		Machine:  t.machineName(),
 		Again:    true, // the real result replaces the one that the leader had assumed
 	}
@@ -74,15 +74,15 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 // hasOutputToSend reports whether t has a confirmed result and printed anything, even if that output is no longer
 // stored. Before Rules6, t must also have succeeded.
 func (s *state) hasOutputToSend(t *target) bool {
-	isCovered := t.State == saltpeter.OK
+	isCovered := t.State == model.OK
 	if s.rulesActive(sendsOutputOfFailures) {
 		isCovered = t.State.Final() && !t.hasFlag(flagAssumed)
 	}
 	return isCovered && t.StoredBytes+t.TruncatedBytes > 0
 }
 
-func (s *state) countInOutputEvent(e *saltpeter.Event, t *target) {
-	if t.State == saltpeter.OK {
+func (s *state) countInOutputEvent(e *model.Event, t *target) {
+	if t.State == model.OK {
 		e.OK++
 	}
 	if s.rulesActive(sendsOutputOfFailures) {
@@ -110,20 +110,20 @@ func (s *state) channelsNotifiedOfOutput(r *run) []string {
 
 // channelAcceptsOutput reports whether the named notification channel exists and can receive a run's output.
 func (s *state) channelAcceptsOutput(name string) bool {
-	return slices.ContainsFunc(s.revision.Settings.Channels, func(c saltpeter.Channel) bool {
+	return slices.ContainsFunc(s.revision.Settings.Channels, func(c model.Channel) bool {
 		return c.Name == name && c.AcceptsOutput()
 	})
 }
 
 // emitOutputEvent emits a notification event about the output of run r. It also adds the event to the list of recent
 // notifications.
-func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
+func (a *applier) emitOutputEvent(r *run, e model.Event) {
 	// Each channel needs its own change feed reader to deliver output. Create the reader on first use.
 	for _, channel := range e.Channels {
-		a.s.addFeedReader(saltpeter.OutputReaderOfChannel(channel), a.env.Millis)
+		a.s.addFeedReader(model.OutputReaderOfChannel(channel), a.env.Millis)
 	}
 
-	e.Type = saltpeter.EventOutput
+	e.Type = model.EventOutput
 	e.Job = r.Job
 	e.Group = r.Group
 	e.Run = r.ID
@@ -134,13 +134,13 @@ func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 
 // trimRecentOutputEvents makes room for one more output event in the list of recent notifications.
 func (s *state) trimRecentOutputEvents() {
-	var kept []saltpeter.Event // a new list, because views share the old one
+	var kept []model.Event // a new list, because views share the old one
 
 	// Go from newest to oldest. Start counting at 1, for the event that is about to be added.
 	outputCount := 1
 	for _, e := range slices.Backward(s.AlertEvents) {
 		switch {
-		case e.Type != saltpeter.EventOutput:
+		case e.Type != model.EventOutput:
 			kept = append(kept, e)
 		case outputCount < maxRecentOutputEvents || (outputCount < maxPendingOutputEvents && s.isOutputPending(&e)):
 			kept = append(kept, e)
@@ -152,9 +152,9 @@ func (s *state) trimRecentOutputEvents() {
 }
 
 // isOutputPending reports whether the given output event still has to be delivered to any of its notification channels.
-func (s *state) isOutputPending(e *saltpeter.Event) bool {
+func (s *state) isOutputPending(e *model.Event) bool {
 	return slices.ContainsFunc(e.Channels, func(channel string) bool {
-		i, found := s.findFeedReader(saltpeter.OutputReaderOfChannel(channel))
+		i, found := s.findFeedReader(model.OutputReaderOfChannel(channel))
 		return found && s.Readers[i].Next <= e.Seq // Next is the reader's first undelivered event
 	})
 }

@@ -7,19 +7,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // settingsWithWebhooks returns the default settings with a webhook channel for each name.
-func settingsWithWebhooks(names ...string) saltpeter.Settings {
-	settings := saltpeter.DefaultSettings()
+func settingsWithWebhooks(names ...string) model.Settings {
+	settings := model.DefaultSettings()
 	for _, name := range names {
-		settings.Channels = append(settings.Channels, saltpeter.Channel{Name: name, Kind: saltpeter.ChannelWebhook})
+		settings.Channels = append(settings.Channels, model.Channel{Name: name, Kind: model.ChannelWebhook})
 	}
 	return settings
 }
 
-func jobWithOutputChannels(channels ...string) *saltpeter.Job {
+func jobWithOutputChannels(channels ...string) *model.Job {
 	j := testJob("j")
 	j.NotifyOutput = channels
 	return j
@@ -32,7 +32,7 @@ func newHarnessWithOutputJob(t *testing.T) *harness {
 }
 
 // endTargetWithOutput makes a target print a line and exit with code.
-func (h *harness) endTargetWithOutput(launch *saltpeter.Launch, target, code int) {
+func (h *harness) endTargetWithOutput(launch *model.Launch, target, code int) {
 	h.t.Helper()
 	h.requestGrant(launch, target, byte(target+1))
 	h.report(targetRef(launch, target), byte(target+1), outputUpdate(1, "report\n"), resultUpdate(2, code))
@@ -44,7 +44,7 @@ func (h *harness) assertOutputEvents(want ...string) {
 	h.t.Helper()
 	var got []string
 	for _, e := range h.events() {
-		if e.Type != saltpeter.EventOutput {
+		if e.Type != model.EventOutput {
 			continue
 		}
 		text := fmt.Sprintf("%d.%d x%d %v", e.Ref.Run, e.Ref.Target, cmp.Or(e.Counted, e.OK), e.Channels)
@@ -75,7 +75,7 @@ func TestOutputEventCountsMachinesWithOutput(t *testing.T) {
 func TestOutputEventOfRetryCoversOnlyItsOwnMachines(t *testing.T) {
 	h := newHarness(t)
 	j := jobWithOutputChannels("ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
+	j.Retry = model.Retry{Times: 1, Delay: time.Second}
 	h.configure(settingsWithWebhooks("ops"), j)
 	_, launch := h.launchRun("j", h.now/1000+1, "a", "b", "c")
 	for target, code := range []int{0, 1, 0} {
@@ -120,15 +120,15 @@ func TestRestoreDoesNotAnnounceOutputAgain(t *testing.T) {
 
 func TestOutputEventUsesCurrentChannels(t *testing.T) {
 	for name, test := range map[string]struct {
-		settings saltpeter.Settings
-		jobs     []*saltpeter.Job
+		settings model.Settings
+		jobs     []*model.Job
 		want     []string
 	}{
 		"edited job": {
-			settingsWithWebhooks("chat", "ops"), []*saltpeter.Job{jobWithOutputChannels("chat")},
+			settingsWithWebhooks("chat", "ops"), []*model.Job{jobWithOutputChannels("chat")},
 			[]string{"1.0 x1 [chat]"},
 		},
-		"removed key":             {settingsWithWebhooks("ops"), []*saltpeter.Job{testJob("j")}, nil},
+		"removed key":             {settingsWithWebhooks("ops"), []*model.Job{testJob("j")}, nil},
 		"removed job":             {settingsWithWebhooks("ops"), nil, []string{"1.0 x1 [ops]"}},
 		"removed job and channel": {settingsWithWebhooks("chat"), nil, nil},
 	} {
@@ -145,7 +145,7 @@ func TestOutputEventUsesCurrentChannels(t *testing.T) {
 func TestOutputReaderLastsFromFirstOutputUntilChannelIsRemoved(t *testing.T) {
 	h := newHarnessWithOutputJob(t)
 	cursor := func() uint64 {
-		if i, found := h.store.state.findFeedReader(saltpeter.OutputReaderOfChannel("ops")); found {
+		if i, found := h.store.state.findFeedReader(model.OutputReaderOfChannel("ops")); found {
 			return h.store.state.Readers[i].Next
 		}
 		return 0
@@ -172,12 +172,12 @@ func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
 			_, launch := h.launchRun("j", h.now/1000+1, "a")
 			h.endTargetWithOutput(launch, 0, 0)
 			if wantOutputs == maxRecentOutputEvents { // the receiver works again
-				i, _ := h.store.state.findFeedReader(saltpeter.OutputReaderOfChannel("ops"))
+				i, _ := h.store.state.findFeedReader(model.OutputReaderOfChannel("ops"))
 				h.store.state.Readers[i].Next = h.store.View().NextEventSeq()
 			}
 		}
 		recent := h.store.View().Told()
-		if len(recent) != 1+wantOutputs || recent[0].Type != saltpeter.EventAlertRaised {
+		if len(recent) != 1+wantOutputs || recent[0].Type != model.EventAlertRaised {
 			t.Errorf("%d recent notifications, beginning with %+v; want the alert and %d about output",
 				len(recent), recent[0], wantOutputs)
 		}

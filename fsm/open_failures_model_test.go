@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // openFailureModel is a reference model that derives the open failures of Rules3 to Rules5 from the runs alone. A
@@ -43,27 +43,27 @@ func newOpenFailureModel(s *state) *openFailureModel {
 
 // recordRun copies what the model needs from r, because retention may delete the run later.
 func (m *openFailureModel) recordRun(s *state, r *run) {
-	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.rulesActive(CodeRules5) {
+	if j, ok := s.jobs.Get(r.Job); ok && r.State == model.RunLaunchFailed && !s.rulesActive(CodeRules5) {
 		m.overwritten[r.Job] = m.overwritten[r.Job] || j.Runs[len(j.Runs)-1] > r.Num
 	}
 	if r.retryNumber() > 0 && m.firstAttempt[r.Num] == 0 {
 		// Use 1 if retention has deleted the first run.
 		m.firstAttempt[r.Num] = max(s.runs.runNumByID(r.Attempt.First), 1)
 	}
-	if s.firstAttemptOf(r).Cause == saltpeter.CauseCatchUp {
+	if s.firstAttemptOf(r).Cause == model.CauseCatchUp {
 		m.catchUps[r.Num] = true
 	}
 	skipped := make(map[string]bool)
 	for i := range r.numTargets() {
 		switch t := r.targetAt(i); t.State {
-		case saltpeter.OK:
+		case model.OK:
 			key := [2]string{r.Job, t.machine.Value()}
 			m.lastSuccess[key] = max(m.lastSuccess[key], r.Num)
-		case saltpeter.Overlapping:
+		case model.Overlapping:
 			skipped[t.machine.Value()] = true
 		}
 	}
-	if r.State == saltpeter.RunOK && s.isFullRunOfJob(r) {
+	if r.State == model.RunOK && s.isFullRunOfJob(r) {
 		if m.wholeJobSuccesses[r.Job] == nil {
 			m.wholeJobSuccesses[r.Job] = make(map[uint64]map[string]bool)
 		}
@@ -93,7 +93,7 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		}
 		for i := range r.numTargets() {
 			tgt := r.targetAt(i)
-			if !tgt.isFailure() || (tgt.State == saltpeter.Unreachable && r.Ignored > 0) ||
+			if !tgt.isFailure() || (tgt.State == model.Unreachable && r.Ignored > 0) ||
 				m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
 				continue
 			}
@@ -128,8 +128,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 	for _, j := range s.jobs.Values() {
 		r, ok := s.runs.Get(j.StatusRun)
 		// A retry on some machines can be ok, and still leave a tolerated or busy machine's failure open.
-		isPartialRetry := ok && r.retryNumber() > 0 && (!s.isFullRunOfJob(r) || r.Counts[saltpeter.Overlapping] > 0)
-		if ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 && !isPartialRetry {
+		isPartialRetry := ok && r.retryNumber() > 0 && (!s.isFullRunOfJob(r) || r.Counts[model.Overlapping] > 0)
+		if ok && r.State == model.RunOK && s.newestFailedRun(j.Name) != 0 && !isPartialRetry {
 			t.Fatalf("job %s has open failures %+v, but its status run %d is ok",
 				j.Name, s.openFailuresOf(j.Name), r.Num)
 		}

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // launchManually starts a manual run and launches its first batch. The run is limited to the machines in named. If
 // named is nil, it covers the whole job, which matches the machines in matched.
-func (h *harness) launchManually(job string, named []string, matched ...string) *saltpeter.Launch {
+func (h *harness) launchManually(job string, named []string, matched ...string) *model.Launch {
 	h.t.Helper()
 	h.now += 1000
-	res := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint("k", h.index), Machines: named}})
+	res := h.apply(&StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint("k", h.index), Machines: named}})
 	started, ok := res.(RunStarted)
 	if !ok {
 		h.t.Fatalf("start on %v = %+v, want RunStarted", named, res)
@@ -60,8 +60,8 @@ func (h *harness) assertFailing(job string, statusRun uint64, machines ...string
 func (h *harness) lastEventSuccess() (last string) {
 	for _, e := range h.events() {
 		switch {
-		case e.Type != saltpeter.EventRunFinished:
-		case e.Success != saltpeter.SuccessDecidedLater:
+		case e.Type != model.EventRunFinished:
+		case e.Success != model.SuccessDecidedLater:
 			last = e.Success
 		case h.run(e.Ref.Run).Followed:
 			last = "yes"
@@ -77,8 +77,8 @@ func (h *harness) lastEventSuccess() (last string) {
 func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+	j.Retry = model.Retry{Times: 1, Delay: 5 * time.Minute}
+	h.configure(model.DefaultSettings(), dependentJob("b"), j)
 
 	first := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
@@ -117,8 +117,8 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 func TestRetrySkipsClearedFailures(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Retry = model.Retry{Times: 1, Delay: 5 * time.Minute}
+	h.configure(model.DefaultSettings(), j)
 
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
 	h.endTargets(first, 0, 1, 1)
@@ -148,8 +148,8 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Retry = model.Retry{Times: 1, Delay: time.Minute}
+	h.configure(model.DefaultSettings(), j)
 	long := h.launchManually("j", nil, "m1", "m2")
 	h.requestGrant(long, 0, 1)
 	h.requestGrant(long, 1, 1)
@@ -159,8 +159,8 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 		t.Fatal("a success was reported before the long run ended")
 	}
 	h.report(targetRef(long, 0), 1, resultUpdate(1, 0))
-	if r := h.run(long.Run); r.State != saltpeter.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" ||
-		h.jobStatus("j").LastEnd.State != saltpeter.RunOK {
+	if r := h.run(long.Run); r.State != model.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" ||
+		h.jobStatus("j").LastEnd.State != model.RunOK {
 		t.Errorf("run = %+v, success = %s; want it failed without a retry, and the job ok", r, h.lastEventSuccess())
 	}
 	h.assertAlerts()
@@ -171,8 +171,8 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Overlap = saltpeter.OverlapMachine
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Overlap = model.OverlapMachine
+	h.configure(model.DefaultSettings(), j)
 
 	first := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
@@ -197,7 +197,7 @@ func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 func TestOpenFailuresAfterNextRun(t *testing.T) {
 	tests := []struct {
 		name    string
-		editJob func(*saltpeter.Job)
+		editJob func(*model.Job)
 		nextRun func(h *harness)
 		want    []string
 	}{
@@ -211,11 +211,11 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 		{"a machine that doesn't exist is no failure", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{
-				Request: saltpeter.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}},
+				Request: model.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}},
 			}).(RunStarted).Run
-			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets})
+			h.applyAsLeader(&EndRun{Run: num, State: model.RunNoTargets})
 			num = h.apply(&StartRun{
-				Request: saltpeter.StartRequest{Job: "j", Key: "typos", Machines: []string{"mm", "m2"}},
+				Request: model.StartRequest{Job: "j", Key: "typos", Machines: []string{"mm", "m2"}},
 			}).(RunStarted).Run
 			mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"m2"}}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
@@ -224,21 +224,21 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 			launch := h.launchManually("j", nil, "m1", "m2", "m3")
 			h.apply(&Kill{Run: launch.Run})
 		}, []string{"m2", "m3"}},
-		{"a success that the job puts up with settles all", func(j *saltpeter.Job) { j.Success = 5000 },
+		{"a success that the job puts up with settles all", func(j *model.Job) { j.Success = 5000 },
 			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
-		{"named machines count only for themselves", func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
+		{"named machines count only for themselves", func(j *model.Job) { j.NumberOfTargets = 3 },
 			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m3", "m4", "m5"}), 0, 0, 0) },
 			[]string{"m2"}},
 		{"a launch that failed is of the whole job", nil, func(h *harness) {
 			h.now += 1000
-			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
-			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed})
+			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
+			h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", []string{"m2", "m3"}), 0, 0)
 		}, []string{""}},
 		{"until it is known on which machines", nil, func(h *harness) {
 			h.now += 1000
-			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
-			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed})
+			num := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
+			h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 0, 1, 0)
 		}, []string{"m2"}},
 	}
@@ -250,7 +250,7 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 			if test.editJob != nil {
 				test.editJob(j)
 			}
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 0, 1, 1)
 			h.assertFailing("j", 0, "m2", "m3")
@@ -270,8 +270,8 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+	j.Retry = model.Retry{Times: 1, Delay: time.Minute}
+	h.configure(model.DefaultSettings(), dependentJob("b"), j)
 
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
 	h.endTargets(first, 0, asLost, 1)
@@ -304,8 +304,8 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 func TestRules3RebuildsOpenFailures(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules2{})
 	j := notifyingJob("j", 0, "ops")
-	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("hung", 0), j, notifyingJob("ok", 0))
+	j.Retry = model.Retry{Times: 1, Delay: time.Minute}
+	h.configure(model.DefaultSettings(), notifyingJob("hung", 0), j, notifyingJob("ok", 0))
 	h.endTargets(h.launchManually("ok", nil, "m1", "m2"), 0, 1)
 	h.endTargets(h.launchManually("ok", nil, "m1", "m2"), 0, 0)
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
@@ -340,19 +340,19 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 // jobs don't wait for that.
 func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
 
 	before := h.launchManually("j", nil, "m1")
 	h.now += 10_000
 	h.applyAsLeader(&ClaimRuns{
-		Claims: []saltpeter.Claim{
+		Claims: []model.Claim{
 			{
 				Job:    "j",
 				Digest: h.jobStatus("j").Digest,
 				Tick:   h.now/1000 - 5,
 				Last:   h.now/1000 - 5,
 				Count:  1,
-				Skip:   saltpeter.SkipMissed,
+				Skip:   model.SkipMissed,
 			},
 		},
 	})

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // outputBytesOnDisk returns the total size of the output segments.
@@ -16,16 +16,16 @@ func (h *harness) outputBytesOnDisk() int64 { return h.store.Output().Usage().To
 func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 	chunkKinds := []struct {
 		name     string
-		newChunk func(seq uint64) saltpeter.Update
+		newChunk func(seq uint64) model.Update
 	}{
-		{"what was left out", func(seq uint64) saltpeter.Update {
-			return saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
+		{"what was left out", func(seq uint64) model.Update {
+			return model.Update{Kind: model.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
 		}},
-		{"a byte each", func(seq uint64) saltpeter.Update {
+		{"a byte each", func(seq uint64) model.Update {
 			return outputUpdate(seq, "x")
 		}},
-		{"nothing each", func(seq uint64) saltpeter.Update {
-			return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq}
+		{"nothing each", func(seq uint64) model.Update {
+			return model.Update{Kind: model.UpdateOutput, Seq: seq}
 		}},
 	}
 
@@ -34,7 +34,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			h, ref := newGrantedTarget(t)
 			job := h.store.state.definitionByDigest(h.run(ref.Run).Digest).job
 			const sent = 5000
-			before, updates := h.outputBytesOnDisk(), make([]saltpeter.Update, sent)
+			before, updates := h.outputBytesOnDisk(), make([]model.Update, sent)
 			for i := range updates {
 				updates[i] = test.newChunk(uint64(i) + 1)
 			}
@@ -67,7 +67,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 	h, job := newHarness(t), testJob("j")
 	job.OutputLimit = 4000
-	h.configure(saltpeter.DefaultSettings(), job)
+	h.configure(model.DefaultSettings(), job)
 	_, launch := h.launchRun("j", t0+1, "m")
 	h.requestGrant(launch, 0, 1)
 	ref := targetRef(launch, 0)
@@ -90,7 +90,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, test.rules)
-			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
+			h.report(ref, 1, outputUpdate(1, "x"), model.Update{Kind: model.UpdateSkip, Seq: 2, Skipped: 7})
 			r := h.store.state.mutableRun(ref.Run)
 			key := outputKeyOf(ref)
 			want := 1 + uint64(outlog.FrameOverhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
@@ -122,7 +122,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 // change the state.
 func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	_, launch := h.launchRun("j", t0+1, "m")
 	settled := func(nonce byte) (GrantResult, bool) {
@@ -138,7 +138,7 @@ func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	steps := []func(){
 		func() {},
 		func() { h.apply(&Kill{Run: launch.Run}) },
-		func() { h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}) },
+		func() { h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted}) },
 		func() { h.report(targetRef(launch, 0), 1, resultUpdate(1, 0)) },
 	}
 	for i, step := range steps {

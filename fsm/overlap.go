@@ -4,7 +4,7 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Unless a job allows overlap, it must not run twice on a machine at the same time. This file decides whether the job's
@@ -34,7 +34,7 @@ func (b overlapBlocker) String() string {
 //
 // For a retry, pass the failed run as ignoredRun, so that it can't block its own retry. For any other run, pass nil.
 func (s *state) findOverlapBlocker(
-	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
+	j *job, def *model.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
 	blocker := s.findActiveBlocker(j, def, machines, ignoredRun, millis)
 	if blocker.runID == "" && ignoredRun == nil {
@@ -45,7 +45,7 @@ func (s *state) findOverlapBlocker(
 
 // findActiveBlocker is the part of findOverlapBlocker that looks at the job's active runs.
 func (s *state) findActiveBlocker(
-	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
+	j *job, def *model.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
 	if j.countActiveRunsExcept(ignoredRun) == 0 || def.MayOverlap() {
 		return overlapBlocker{}
@@ -80,7 +80,7 @@ func (s *state) findRunBlockingStart(j *job, onAllMachines bool, ignoredRun *run
 			return true
 		}
 		// A claimed run has not selected its machines yet. Unless it names them, it may match any machine.
-		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
+		machinesUnknown := r.State == model.RunClaimed && len(r.Machines) == 0
 		// Two runs that reboot would each take a batch down, even if they share no machine.
 		mayReboot := !r.State.Final() && s.definitionOfRun(r).Reboot != nil
 		if machinesUnknown || mayReboot || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
@@ -130,8 +130,8 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	}
 
 	// Any other run blocks, unless the command has ended on some machines and only silent machines remain.
-	silent := int(r.Counts[saltpeter.Launched]) // machines that have not answered their launch
-	reconnected := r.Backs                      // machines that were assumed lost, but still run the command
+	silent := int(r.Counts[model.Launched]) // machines that have not answered their launch
+	reconnected := r.Backs                  // machines that were assumed lost, but still run the command
 	othersInProgress := r.Counts.Unfinished() > silent || reconnected > 0
 	onlySilentRemain := silent > 0 && !othersInProgress
 	if !onlySilentRemain || !r.commandEndedOnAnyMachine() {
@@ -150,9 +150,9 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 }
 
 // predictMatchedMachines returns the machines that j will probably match, or nil if they can't be predicted.
-func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []string) {
+func (s *state) predictMatchedMachines(j *job, def *model.Job) (names []string) {
 	// The job may simply list its machines by name.
-	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
+	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, model.IsPattern)
 	if def.TargetType == "list" || isLiteralGlob {
 		return def.Targets
 	}
@@ -168,7 +168,7 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 			continue
 		}
 		for i := range r.numTargets() {
-			if t := r.targetAt(i); t.State != saltpeter.Unmatched {
+			if t := r.targetAt(i); t.State != model.Unmatched {
 				names = append(names, t.machineName())
 			}
 		}
@@ -183,16 +183,16 @@ func (s *state) overlapScope(r *run) []string {
 	if s.definitionOfRun(r).Reboot != nil {
 		return nil
 	}
-	if r.Cause != saltpeter.CauseRerun {
+	if r.Cause != model.CauseRerun {
 		return r.Machines
 	}
-	req := saltpeter.StartRequest{Parent: r.Parent, Machines: r.Machines}
+	req := model.StartRequest{Parent: r.Parent, Machines: r.Machines}
 	return s.overlapScopeOfRequest(s.definitionOfRun(r), &req)
 }
 
 // overlapScopeOfRequest returns the machines on which a requested manual run must not overlap with other runs of the
 // job. These are normally the machines in the request. An empty list means all machines.
-func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
+func (s *state) overlapScopeOfRequest(def *model.Job, req *model.StartRequest) []string {
 	// A rerun on number_of_targets machines does the job's whole work. It conflicts on all machines, or else it could
 	// repeat the work that another run is doing elsewhere. Clusters that haven't activated Rules5 allow that.
 	isRerun := req.Parent != ""
@@ -204,8 +204,8 @@ func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRe
 
 // newOverlapSkip returns the record of a start that is skipped because an earlier run is still active. The caller must
 // fill in the scheduled times.
-func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
-	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
+func (s *state) newOverlapSkip(blocker overlapBlocker) model.Skip {
+	skip := model.Skip{Reason: model.SkipOverlap, Detail: blocker.String()}
 	// Clusters that haven't activated Rules5 name the blocking run only in the text.
 	if s.rulesActive(recordsBlockingRun) {
 		skip.BlockingRun = blocker.runID

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A machine that is lost may still be running the command. The wrapper's lock keeps a second command off that machine,
@@ -35,7 +35,7 @@ func (s *state) eachLostCommand(j *job, st *start, nowMillis int64, yield func(*
 
 	for i := range st.Machines {
 		m := &st.Machines[i]
-		if m.State != saltpeter.Lost {
+		if m.State != model.Lost {
 			continue
 		}
 		r, ok := s.runs.Get(m.Ref.Run)
@@ -58,7 +58,7 @@ func (s *state) mayStillRun(r *run, t *target, nowMillis int64) bool {
 
 // findLostBlocker returns the lost command that blocks a new start of j on the given machines, or the zero value. An
 // empty list means all machines.
-func (s *state) findLostBlocker(j *job, def *saltpeter.Job, machines []string, nowMillis int64) overlapBlocker {
+func (s *state) findLostBlocker(j *job, def *model.Job, machines []string, nowMillis int64) overlapBlocker {
 	doesWholeJob := def.NumberOfTargets > 0 && (len(machines) == 0 || meetsNumberOfTargets(def, len(machines)))
 	if !doesWholeJob || def.MayOverlap() {
 		return overlapBlocker{}

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // targetStates returns "machine state" for each of the run's targets, in order.
 func (h *harness) targetStates(num uint64) (states []string) {
-	h.store.View().TargetsOf(num, 0, func(t saltpeter.Target) bool {
+	h.store.View().TargetsOf(num, 0, func(t model.Target) bool {
 		states = append(states, t.Machine+" "+t.State.String())
 		return true
 	})
@@ -21,8 +21,8 @@ func (h *harness) targetStates(num uint64) (states []string) {
 func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Overlap = saltpeter.OverlapMachine
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Overlap = model.OverlapMachine
+	h.configure(model.DefaultSettings(), j)
 
 	first, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.endTargets(launch, 0, 0)
@@ -34,22 +34,22 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 		}
 
 		h.endTargets(launch, 0, 0)
-		if got := h.run(r.Num); got.State != saltpeter.RunOK ||
-			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" is still running on this machine" {
+		if got := h.run(r.Num); got.State != model.RunOK ||
+			h.target(model.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" is still running on this machine" {
 			t.Fatalf("run = %+v, want it ok with the skipped target naming the first run", got)
 		}
 	}
 
 	emptyRun, _ := h.launchRun("j", t0+4, "c")
-	if got := h.run(emptyRun.Num); got.State != saltpeter.RunNoTargets ||
+	if got := h.run(emptyRun.Num); got.State != model.RunNoTargets ||
 		got.Text != "the job still runs on every machine that matched" {
 		t.Errorf("run is %s (%s), want no-targets because every machine is busy", got.State, got.Text)
 	}
 
 	h.applyAsLeader(&EndTargets{
-		Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Granted, State: saltpeter.Lost}},
+		Run: launch.Run, Ends: []model.TargetEnd{{Target: 2, From: model.Granted, State: model.Lost}},
 	})
-	h.report(targetRef(launch, 2), 3, saltpeter.Update{Kind: saltpeter.UpdateStarted}) // c reconnects
+	h.report(targetRef(launch, 2), 3, model.Update{Kind: model.UpdateStarted}) // c reconnects
 	afterReconnect, _ := h.launchRun("j", t0+5, "c")
 	if got := h.targetStates(afterReconnect.Num); !slices.Equal(got, []string{"c overlap"}) {
 		t.Errorf("reconnected machine: targets = %v, want [c overlap]", got)
@@ -106,11 +106,11 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 			if len(j.Targets) > 1 {
 				j.TargetType = "list"
 			}
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 
 			test.setup(h)
 			h.now += test.elapsedMillis
-			if got := h.claim("j", h.now/1000); (got.Skip == saltpeter.SkipOverlap) != test.skipped {
+			if got := h.claim("j", h.now/1000); (got.Skip == model.SkipOverlap) != test.skipped {
 				t.Errorf("claim = %+v, want SkipOverlap only if the whole job is busy", got)
 			}
 		})
@@ -120,28 +120,28 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 func TestBatchesStopAfterFailures(t *testing.T) {
 	tests := []struct {
 		name        string
-		limit       saltpeter.MachineLimit
-		unreachable saltpeter.Share
+		limit       model.MachineLimit
+		unreachable model.Share
 		codes       []int
 		stops       bool
 	}{
-		{"fewer fail", saltpeter.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
-		{"so many fail", saltpeter.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
-		{"exactly the share", saltpeter.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
-		{"less than the share", saltpeter.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
-		{"unreachable ones are ignored", saltpeter.MachineLimit{Machines: 1}, saltpeter.FullShare,
+		{"fewer fail", model.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
+		{"so many fail", model.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
+		{"exactly the share", model.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
+		{"less than the share", model.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
+		{"unreachable ones are ignored", model.MachineLimit{Machines: 1}, model.FullShare,
 			[]int{0, asUnreachable}, false},
-		{"no limit", saltpeter.MachineLimit{}, 0, []int{1, 1}, false},
+		{"no limit", model.MachineLimit{}, 0, []int{1, 1}, false},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			j := testJob("j")
-			j.Batch = saltpeter.Batch{Size: 2}
+			j.Batch = model.Batch{Size: 2}
 			j.StopAfter = test.limit
 			j.Unreachable = test.unreachable
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 
 			h.now = (t0 + 1) * 1000
 			num := h.claim("j", t0+1).Run
@@ -158,8 +158,8 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			if !test.stops {
 				return
 			}
-			last := h.target(saltpeter.TargetRef{Run: num, Target: 3})
-			if r := h.run(num); r.State != saltpeter.RunFailed || last.State != saltpeter.NotStarted ||
+			last := h.target(model.TargetRef{Run: num, Target: 3})
+			if r := h.run(num); r.State != model.RunFailed || last.State != model.NotStarted ||
 				!strings.Contains(last.Text, "stop_after_failures: "+test.limit.String()) {
 				t.Errorf("run is %s, last target = %+v; want failed, and not started by stop_after_failures",
 					r.State, last)
@@ -175,36 +175,36 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 	tests := []struct {
 		name  string
 		rules Command
-		state saltpeter.TargetState
-		run   saltpeter.RunState
+		state model.TargetState
+		run   model.RunState
 	}{
-		{"older rules", &Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed},
-		{"newer rules", NewestRules(), saltpeter.Unmatched, saltpeter.RunOK},
+		{"older rules", &Rules1{}, model.NotStarted, model.RunFailed},
+		{"newer rules", NewestRules(), model.Unmatched, model.RunOK},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithRules(t, test.rules)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
-			end := func(launch *saltpeter.Launch, target uint32) {
+			end := func(launch *model.Launch, target uint32) {
 				h.applyAsLeader(&EndTargets{
 					Run: launch.Run,
-					Ends: []saltpeter.TargetEnd{
-						{Target: target, From: saltpeter.Launched, State: saltpeter.Unmatched, Text: "no"},
+					Ends: []model.TargetEnd{
+						{Target: target, From: model.Launched, State: model.Unmatched, Text: "no"},
 					},
 				})
 
 				// Under the old rules, the proposer sends NotStarted instead.
-				if test.state == saltpeter.NotStarted {
-					if got := h.target(targetRef(launch, int(target))); got.State != saltpeter.Launched {
+				if test.state == model.NotStarted {
+					if got := h.target(targetRef(launch, int(target))); got.State != model.Launched {
 						t.Errorf("target = %+v, want Unmatched ignored under the old rules", got)
 					}
 
 					h.applyAsLeader(&EndTargets{
 						Run: launch.Run,
-						Ends: []saltpeter.TargetEnd{
-							{Target: target, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "no"},
+						Ends: []model.TargetEnd{
+							{Target: target, From: model.Launched, State: model.NotStarted, Text: "no"},
 						},
 					})
 				}
@@ -220,16 +220,16 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
-			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
-				(got.State != saltpeter.RunNoTargets ||
+			if got := h.run(r.Num); test.run == model.RunOK &&
+				(got.State != model.RunNoTargets ||
 					got.Text != "no machine's own grains or pillar match the targets") {
 				t.Errorf("only machine unmatched: run is %s (%s), want no-targets", got.State, got.Text)
 			}
 
 			_, launch = h.launchRun("j", t0+3, "d")
 			h.requestGrant(launch, 0, 9)
-			h.report(targetRef(launch, 0), 9, saltpeter.Update{
-				Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndUnmatched, Text: "no",
+			h.report(targetRef(launch, 0), 9, model.Update{
+				Kind: model.UpdateDeclined, Cause: model.EndUnmatched, Text: "no",
 			})
 			if d := h.target(targetRef(launch, 0)); d.State != test.state {
 				t.Errorf("declined as unmatched: target has the wrong state: %+v", d)
@@ -241,15 +241,15 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 func TestHeldMachineStopsNoRollout(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Batch = saltpeter.Batch{Size: 1}
-	j.StopAfter = saltpeter.MachineLimit{Machines: 1}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Batch = model.Batch{Size: 1}
+	j.StopAfter = model.MachineLimit{Machines: 1}
+	h.configure(model.DefaultSettings(), j)
 	h.now += 60_000
 	run := h.claim("j", h.now/1000).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"held", "b"}}))
 
-	end := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted}
-	mustAccept(t, h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{end}}))
+	end := model.TargetEnd{From: model.Waiting, State: model.NotStarted}
+	mustAccept(t, h.applyAsLeader(&EndTargets{Run: run, Ends: []model.TargetEnd{end}}))
 
 	launched, _ := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched)
 	if launched.Launch == nil || !slices.Equal(launched.Launch.Machines, []string{"b"}) {

@@ -10,8 +10,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 func TestPanicHaltsStoreAndNamesEntry(t *testing.T) {
@@ -32,8 +32,8 @@ func TestPanicHaltsStoreAndNamesEntry(t *testing.T) {
 
 func TestRepeatedLiftKeepsWindowThatWasSetSince(t *testing.T) {
 	h := newHarness(t)
-	set := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}}
-	lift := &LiftWindow{Scope: saltpeter.ScopeAll}
+	set := &SetWindow{Window: model.Window{Scope: model.ScopeAll}}
+	lift := &LiftWindow{Scope: model.ScopeAll}
 	mustAccept(t, h.apply(set))
 	first := h.applyWith(Envelope{Millis: h.now, CommandID: 7}, lift).(LiftWindowResult)
 	mustAccept(t, h.apply(set))
@@ -79,13 +79,13 @@ func TestQueuedRunIsWokenAfterItsJobAllowsOverlapAgain(t *testing.T) {
 	h := newHarness(t)
 	overlapping, replacing := testJob("j"), testJob("j")
 	overlapping.AllowOverlap = true
-	replacing.Queue = saltpeter.QueueReplace
-	h.configure(saltpeter.DefaultSettings(), overlapping)
+	replacing.Queue = model.QueueReplace
+	h.configure(model.DefaultSettings(), overlapping)
 	earlier := h.launchManually("j", nil, "m1")
 	h.requestGrant(earlier, 0, 1)
-	h.configure(saltpeter.DefaultSettings(), replacing)
+	h.configure(model.DefaultSettings(), replacing)
 	queued := h.resolveTo(h.startManually("j", nil), "m1")
-	h.configure(saltpeter.DefaultSettings(), overlapping)
+	h.configure(model.DefaultSettings(), overlapping)
 	var woken []uint64
 	h.store.opts.Changed = func(c Change) { woken = append(woken, c.Runs...) }
 

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/jobparams"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jobparams"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// A manual start can be requested for a later time (saltpeter.StartRequest.At). The state keeps the request and
+// A manual start can be requested for a later time (model.StartRequest.At). The state keeps the request and
 // reserves a run ID for it. When this planned start is due, the leader proposes StartPlanned.
 //
 // The run is created only then. If it were created at once, it would block the job's scheduled starts while it waits.
@@ -27,34 +27,34 @@ const (
 )
 
 // plannedStart is a manual start that was requested for a later time. It adds internal fields to
-// saltpeter.PlannedStart. It is never modified in place.
+// model.PlannedStart. It is never modified in place.
 type plannedStart struct {
-	saltpeter.PlannedStart
+	model.PlannedStart
 	// AllowedGroups lists the groups in which the requester may start jobs. An empty list means all groups.
 	AllowedGroups []string `cbor:"20,keyasint,omitempty"`
 	// Notify lists the job's channels at the time of the request. They are used if the job is removed.
 	Notify []string `cbor:"21,keyasint,omitempty"`
 	// TokenHash identifies the token that planned the start, and points to zero if no token did. It is nil if the start
 	// was planned before Rules6.
-	TokenHash *saltpeter.Digest `cbor:"22,keyasint,omitempty"`
+	TokenHash *model.Digest `cbor:"22,keyasint,omitempty"`
 	// KeyPrefix is stored before the request's idempotency key.
 	KeyPrefix string `cbor:"23,keyasint,omitempty"`
 }
 
-func (p *plannedStart) isPending() bool { return p.State == saltpeter.StartPlanned }
+func (p *plannedStart) isPending() bool { return p.State == model.StartPlanned }
 
 func (p *plannedStart) dueMillis() int64 { return p.Request.At * 1000 }
 
 // planStart stores a request to start j at a later time, req.At.
-func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) any {
+func (a *applier) planStart(j *job, def *model.Job, req *model.StartRequest) any {
 	if refusal := a.checkPlannedStart(req, j.Group); refusal != nil {
 		return refusal
 	}
 
 	p := &plannedStart{
-		PlannedStart: saltpeter.PlannedStart{
+		PlannedStart: model.PlannedStart{
 			ID:            a.s.unusedRunID(j.Name, req.At),
-			State:         saltpeter.StartPlanned,
+			State:         model.StartPlanned,
 			Request:       *req,
 			Group:         j.Group,
 			Actor:         a.env.Actor,
@@ -73,11 +73,11 @@ func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequ
 	a.s.addIdempotencyRecord(idempotencyRecord{
 		Key:           p.KeyPrefix + req.Key,
 		RunID:         p.ID,
-		RequestDigest: requestDigest(req, saltpeter.Digest{}),
+		RequestDigest: requestDigest(req, model.Digest{}),
 		Millis:        maxMillis, // far in the future, so that the key does not expire while the start is pending
 	})
-	a.emitEvent(saltpeter.Event{
-		Type:  saltpeter.EventStartPlanned,
+	a.emitEvent(model.Event{
+		Type:  model.EventStartPlanned,
 		Job:   j.Name,
 		Group: j.Group,
 		Run:   p.ID,
@@ -89,7 +89,7 @@ func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequ
 }
 
 // checkPlannedStart rejects a planned start if its time is invalid or a limit is reached.
-func (a *applier) checkPlannedStart(req *saltpeter.StartRequest, group string) *Refusal {
+func (a *applier) checkPlannedStart(req *model.StartRequest, group string) *Refusal {
 	planned := &a.s.planned
 	used := plannedUsage{planned.byID.Len(), planned.machines} // before Rules6, all groups share the limits
 	scope := ""
@@ -101,21 +101,21 @@ func (a *applier) checkPlannedStart(req *saltpeter.StartRequest, group string) *
 	now := a.env.Tick() // Unix seconds, like req.At
 	switch {
 	case req.At <= now:
-		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is in the past", units.FormatUTC(req.At)).
+		return newRefusal(model.CodeInvalid, "not planned: %s is in the past", units.FormatUTC(req.At)).
 			withHint("the cluster's time is %s", units.FormatUTC(now))
 	case req.At > now+maxPlanAheadSeconds:
-		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is more than a year ahead", units.FormatUTC(req.At))
+		return newRefusal(model.CodeInvalid, "not planned: %s is more than a year ahead", units.FormatUTC(req.At))
 	case len(planned.pendingOfJob(req.Job)) >= maxPlannedStartsPerJob:
-		refusal := newRefusal(saltpeter.CodeTooMany,
+		refusal := newRefusal(model.CodeTooMany,
 			"not planned: the job already has %d planned starts", maxPlannedStartsPerJob)
 		showCommand := a.s.formatCommandHint("jobs show", req.Job)
 		return refusal.withHint("give the job a schedule, or cancel some: %s", showCommand)
 	case used.starts >= maxPlannedStarts:
-		refusal := newRefusal(saltpeter.CodeTooMany,
+		refusal := newRefusal(model.CodeTooMany,
 			"not planned: the limit of %d planned starts is reached%s", maxPlannedStarts, scope)
 		return refusal.withHint("canceled and skipped starts count for 24 hours")
 	case used.machines+len(req.Machines) > a.s.maxInMemoryTargets():
-		return newRefusal(saltpeter.CodeTooMany, "not planned: planned starts%s already list %d machines (limit %d)",
+		return newRefusal(model.CodeTooMany, "not planned: planned starts%s already list %d machines (limit %d)",
 			scope, used.machines, a.s.maxInMemoryTargets())
 	default:
 		return nil
@@ -152,12 +152,12 @@ func (c *StartPlanned) apply(a *applier) any {
 
 // checkPlannedStartCanRun decides whether a job can run now, at a time that a user planned in advance. It returns the
 // zero Skip if the job can run. Otherwise the Skip says why not.
-func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
-	jobChanged := func(format string, args ...any) saltpeter.Skip {
-		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
+func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) model.Skip {
+	jobChanged := func(format string, args ...any) model.Skip {
+		return model.Skip{Reason: model.SkipChanged, Detail: fmt.Sprintf(format, args...)}
 	}
 
-	obstacles := a.s.findObstacles(j, saltpeter.CauseManual, func(w *saltpeter.Window) bool {
+	obstacles := a.s.findObstacles(j, model.CauseManual, func(w *model.Window) bool {
 		return windowBlocksScheduledRun(w, p.Request.At, a.env.Millis)
 	})
 
@@ -177,7 +177,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 	graceMillis := max(def.MisfireGrace.Milliseconds(), onTimeMillis)
 	if lateMillis > graceMillis {
 		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(lateMillis))
-		return saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
+		return model.Skip{Reason: model.SkipMissed, Detail: detail}
 	}
 
 	if obstacles.window != nil {
@@ -196,7 +196,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 
 // runPlannedStart replaces the planned start p with a run that has the same ID.
 func (a *applier) runPlannedStart(j *job, p *plannedStart) {
-	r := a.newManualRun(j, a.s.definitionByDigest(j.Digest).job, &p.Request, saltpeter.CauseManual)
+	r := a.newManualRun(j, a.s.definitionByDigest(j.Digest).job, &p.Request, model.CauseManual)
 	r.ID = p.ID
 	r.Actor = p.Actor
 	r.Origin = p.Origin
@@ -208,8 +208,8 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 	a.registerNewRun(j, r)
 }
 
-func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip) {
-	a.dropPlannedStartAndNotify(p, saltpeter.StartSkipped, skip.Detail)
+func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip model.Skip) {
+	a.dropPlannedStartAndNotify(p, model.StartSkipped, skip.Detail)
 
 	skip.Detail += fmt.Sprintf("; %s was planned by %s for %s", p.ID, p.Actor, units.FormatUTC(p.Request.At))
 	skip.PlannedStart = p.ID
@@ -235,24 +235,24 @@ func (s *state) resetIdempotencyKeyExpiry(p *plannedStart, millis int64) {
 
 // PlannedStart returns the planned start with the given ID. A start that was skipped or canceled can still be found for
 // a day. A start that has become a run can't be found.
-func (v *View) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
+func (v *View) PlannedStart(id string) (model.PlannedStart, bool) {
 	p, ok := v.s.planned.byID.Get(id)
 	if !ok {
-		return saltpeter.PlannedStart{}, false
+		return model.PlannedStart{}, false
 	}
 	return p.PlannedStart, true
 }
 
 // PlannedStarts returns the job's pending starts, earliest first. If job is "", it returns those of all jobs, including
 // jobs that were removed.
-func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
+func (v *View) PlannedStarts(job string) []model.PlannedStart {
 	var pending []*plannedStart
 	if job == "" {
 		pending = v.s.planned.allPending()
 	} else {
 		pending = v.s.planned.pendingOfJob(job)
 	}
-	list := make([]saltpeter.PlannedStart, len(pending))
+	list := make([]model.PlannedStart, len(pending))
 	for i, p := range pending {
 		list[i] = p.PlannedStart
 	}
@@ -261,7 +261,7 @@ func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
 
 // ScanPlannedStarts calls yield for the pending starts of all jobs, sorted by time and ID. It begins after the given
 // time and ID.
-func (v *View) ScanPlannedStarts(afterMillis int64, afterID string, yield func(saltpeter.PlannedStart) bool) {
+func (v *View) ScanPlannedStarts(afterMillis int64, afterID string, yield func(model.PlannedStart) bool) {
 	after := timeKey[string]{afterMillis, afterID}
 	v.s.planned.pending.Ascend(after, func(key timeKey[string]) bool {
 		p, _ := v.s.planned.byID.Get(key.id)

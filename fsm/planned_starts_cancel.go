@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A planned start is a manual start that was requested for a later time (see planned_starts.go). This file handles the
@@ -23,18 +23,18 @@ func (*CancelPlannedStart) Code() Code { return CodeCancelPlannedStart }
 func (c *CancelPlannedStart) apply(a *applier) any {
 	p, ok := a.s.planned.byID.Get(c.ID)
 	if !ok {
-		return newRefusal(saltpeter.CodeNotFound, "there is no planned start %s", c.ID)
+		return newRefusal(model.CodeNotFound, "there is no planned start %s", c.ID)
 	}
 	if refusal := a.checkGroupAccess("job "+p.Request.Job, a.s.currentGroupOf(p)); refusal != nil {
 		return refusal
 	}
 
 	switch p.State { // a start that is already canceled matches no case
-	case saltpeter.StartSkipped:
-		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
-	case saltpeter.StartPlanned:
+	case model.StartSkipped:
+		return newRefusal(model.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
+	case model.StartPlanned:
 		user := sanitizeEventText(cmp.Or(a.env.Actor, "somebody"))
-		event := a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+user)
+		event := a.dropPlannedStart(p, model.StartCanceled, "canceled by "+user)
 		event.Name = user // see Event.CanceledBy; event.Actor is the user who planned the start
 		a.emitEvent(event)
 	}
@@ -43,16 +43,16 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 
 // cancelStartsPlannedByToken cancels the pending starts that were planned by an API token. It is called when that token
 // is revoked.
-func (a *applier) cancelStartsPlannedByToken(token *saltpeter.Token) {
+func (a *applier) cancelStartsPlannedByToken(token *model.Token) {
 	for _, p := range a.s.planned.allPending() {
 		if a.s.isPlannedByToken(p, token) {
-			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, "the token "+token.Name+" was revoked")
+			a.dropPlannedStartAndNotify(p, model.StartCanceled, "the token "+token.Name+" was revoked")
 		}
 	}
 }
 
 // isPlannedByToken reports whether token planned p, and not a login or an earlier token with the same name.
-func (s *state) isPlannedByToken(p *plannedStart, token *saltpeter.Token) bool {
+func (s *state) isPlannedByToken(p *plannedStart, token *model.Token) bool {
 	switch {
 	case !s.rulesActive(recordsPlanningToken):
 		return p.Actor == token.Name
@@ -69,10 +69,10 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {
 		if p.dueMillis() > a.env.Millis {
-			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, reason)
+			a.dropPlannedStartAndNotify(p, model.StartCanceled, reason)
 		} else {
 			// An overdue start has probably run, so record the event without notifying anyone.
-			event := a.dropPlannedStart(p, saltpeter.StartCanceled, reason+", so it may have run")
+			event := a.dropPlannedStart(p, model.StartCanceled, reason+", so it may have run")
 			a.emitEvent(event)
 		}
 	}
@@ -93,7 +93,7 @@ func (s *state) carryOverPlannedStarts(old *state) {
 
 // dropPlannedStart marks p as ended without creating a run. The state argument is StartSkipped or StartCanceled. The
 // caller must emit the returned event.
-func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpeter.Event {
+func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) model.Event {
 	ended := *p
 	ended.State = state
 	ended.Text = sanitizeEventText(reason)
@@ -101,8 +101,8 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	a.s.planned.put(&ended)
 	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis) // the key was kept while p was pending; it now expires in a day
 
-	return saltpeter.Event{
-		Type:  saltpeter.EventStartDropped,
+	return model.Event{
+		Type:  model.EventStartDropped,
 		Job:   p.Request.Job,
 		Group: a.s.currentGroupOf(p),
 		Run:   p.ID,
@@ -134,7 +134,7 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	}
 
 	reason := r.Text // explains why no machine ran
-	if r.State != saltpeter.RunNoTargets {
+	if r.State != model.RunNoTargets {
 		reason = r.describeSkippedMachines()
 	}
 	// If the user named no machines, a job with number_of_targets may have found enough other ones.
@@ -146,14 +146,14 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 		return
 	}
 
-	event := saltpeter.Event{
-		Type:    saltpeter.EventStartDropped,
+	event := model.Event{
+		Type:    model.EventStartDropped,
 		Job:     r.Job,
 		Group:   r.Group,
 		Run:     r.ID,
 		Actor:   r.Actor,
 		Since:   a.s.scheduledMillis(r),
-		State:   saltpeter.StartSkipped,
+		State:   model.StartSkipped,
 		Text:    reason,
 		Counted: machinesWithOutcome,
 	}
@@ -169,14 +169,14 @@ func (r *run) describeSkippedMachines() string {
 		t := r.targetAt(i)
 		state := t.State
 		// A machine that the user named but the job doesn't match is stored as NotStarted. Count it as skipped.
-		if t.endReason() == saltpeter.ReasonNotMatched {
-			state = saltpeter.Unmatched
+		if t.endReason() == model.ReasonNotMatched {
+			state = model.Unmatched
 		}
 		if !state.IsSkipped() {
 			continue
 		}
 		// Unmatched machines are only worth reporting if the user named the run's machines.
-		if state == saltpeter.Unmatched && len(r.Machines) == 0 {
+		if state == model.Unmatched && len(r.Machines) == 0 {
 			continue
 		}
 		if count == 0 {
@@ -197,7 +197,7 @@ func (r *run) describeSkippedMachines() string {
 
 // emitPlannedStartDropped emits an event about a planned start that did not run, on some or all of its machines. The
 // event goes to the job's current notification channels. If the job was removed, it goes to channelsIfRemoved instead.
-func (a *applier) emitPlannedStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
+func (a *applier) emitPlannedStartDropped(event model.Event, channelsIfRemoved []string) {
 	event.Channels = channelsIfRemoved
 	if j, ok := a.s.jobs.Get(event.Job); ok && j.Active {
 		event.Channels = a.s.definitionByDigest(j.Digest).job.Notify

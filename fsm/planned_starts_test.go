@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // plannedAt is the time for which the tests plan their starts: two days after t0.
 const plannedAt = t0 + 2*24*3600
 
 // plannedJob returns a job "j" with a parameter V and a notification channel.
-func plannedJob() *saltpeter.Job {
+func plannedJob() *model.Job {
 	j := testJob("j")
 	j.Parameters = map[string]string{"V": "[0-9]+"}
 	j.Env = map[string]string{"V": "0"}
@@ -28,12 +28,12 @@ func newPlanningHarness(t *testing.T) *harness { return newPlanningHarnessWithRu
 
 func newPlanningHarnessWithRules(t *testing.T, rules Command) *harness {
 	h := newHarnessWithRules(t, rules)
-	h.configure(saltpeter.DefaultSettings(), plannedJob())
+	h.configure(model.DefaultSettings(), plannedJob())
 	return h
 }
 
 func planCommand(key string, at int64) *StartRun {
-	return &StartRun{Request: saltpeter.StartRequest{
+	return &StartRun{Request: model.StartRequest{
 		Job: "j", Key: key, At: at, Note: "release", Parameters: map[string]string{"V": "14"},
 	}}
 }
@@ -47,7 +47,7 @@ func (h *harness) plan(key string) string {
 }
 
 // startPlanned proposes the start at the given time, and returns its run, or nil if it has none.
-func (h *harness) startPlanned(id string, millis int64) *saltpeter.Run {
+func (h *harness) startPlanned(id string, millis int64) *model.Run {
 	h.t.Helper()
 	h.now = millis
 	mustAccept(h.t, h.applyAsLeader(&StartPlanned{IDs: []string{id}}))
@@ -61,8 +61,8 @@ func (h *harness) assertDropped(id, state, text string, channels ...string) {
 	if p, _ := h.store.View().PlannedStart(id); p.State != state || !strings.Contains(p.Text, text) {
 		h.t.Errorf("the start is %q: %q, want %q: %q", p.State, p.Text, state, text)
 	}
-	events := slices.DeleteFunc(h.events(), func(e saltpeter.Event) bool {
-		return e.Type != saltpeter.EventStartDropped || e.Run != id
+	events := slices.DeleteFunc(h.events(), func(e model.Event) bool {
+		return e.Type != model.EventStartDropped || e.Run != id
 	})
 	if len(events) != 1 || !slices.Equal(events[0].Channels, channels) {
 		h.t.Errorf("events = %+v, want one for the channels %q", events, channels)
@@ -83,10 +83,10 @@ func TestPlannedStartBecomesRunOnlyWhenDue(t *testing.T) {
 
 	edited := plannedJob()
 	edited.Command = "new"
-	h.configure(saltpeter.DefaultSettings(), edited)
-	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}))
+	h.configure(model.DefaultSettings(), edited)
+	mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}}))
 	r := h.startPlanned(id, plannedAt*1000)
-	if r == nil || r.Num <= scheduled || r.Actor != "ann" || r.Cause != saltpeter.CauseManual ||
+	if r == nil || r.Num <= scheduled || r.Actor != "ann" || r.Cause != model.CauseManual ||
 		r.Parameters["V"] != "14" || r.Note != "release" || r.PlannedMillis != t0*1000 {
 		t.Fatalf("run = %+v, want ann's request as the job's newest run", r)
 	}
@@ -122,7 +122,7 @@ func TestKeyOfPlannedStartLastsUntilDayAfterIt(t *testing.T) {
 		}
 	}
 	assertRepeatAt(plannedAt - 1)
-	mustReject(t, h.apply(planCommand("k", plannedAt+1)), saltpeter.CodeMismatch)
+	mustReject(t, h.apply(planCommand("k", plannedAt+1)), model.CodeMismatch)
 	h.startPlanned(id, plannedAt*1000)
 	assertRepeatAt(plannedAt + 23*3600)
 	h.now += 2 * 3600_000
@@ -133,37 +133,37 @@ func TestKeyOfPlannedStartLastsUntilDayAfterIt(t *testing.T) {
 }
 
 func TestPlannedStartIsSkippedWithReason(t *testing.T) {
-	edit := func(change func(*saltpeter.Job)) func(*harness) {
+	edit := func(change func(*model.Job)) func(*harness) {
 		return func(h *harness) {
 			j := plannedJob()
 			change(j)
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 		}
 	}
 
 	tests := []struct {
 		text       string
-		reason     saltpeter.SkipReason
+		reason     model.SkipReason
 		lateMillis int64
 		prevent    func(*harness)
 	}{
-		{"the job was removed", saltpeter.SkipChanged, 0, func(h *harness) {
-			h.configure(saltpeter.DefaultSettings())
+		{"the job was removed", model.SkipChanged, 0, func(h *harness) {
+			h.configure(model.DefaultSettings())
 			h.now = plannedAt*1000 - 1
 			h.apply(&Retain{})
 		}},
-		{"moved to group other", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Group = "other" })},
-		{`V="14" is not allowed`, saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["V"] = "0" })},
-		{"W", saltpeter.SkipChanged, 0, edit(func(j *saltpeter.Job) { j.Parameters["W"] = ".+" })},
-		{"shadow mode", saltpeter.SkipChanged, 0, func(h *harness) {
-			settings := saltpeter.DefaultSettings()
+		{"moved to group other", model.SkipChanged, 0, edit(func(j *model.Job) { j.Group = "other" })},
+		{`V="14" is not allowed`, model.SkipChanged, 0, edit(func(j *model.Job) { j.Parameters["V"] = "0" })},
+		{"W", model.SkipChanged, 0, edit(func(j *model.Job) { j.Parameters["W"] = ".+" })},
+		{"shadow mode", model.SkipChanged, 0, func(h *harness) {
+			settings := model.DefaultSettings()
 			settings.Shadow = true
 			h.configure(settings, plannedJob())
 		}},
-		{"misfire_grace", saltpeter.SkipMissed, 60_001, func(*harness) {}},
-		{"is still running", saltpeter.SkipOverlap, 0, func(h *harness) { h.launchRun("j", t0+1, "m") }},
-		{"maintenance of", saltpeter.SkipMaintenance, 0, func(h *harness) {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+		{"misfire_grace", model.SkipMissed, 60_001, func(*harness) {}},
+		{"is still running", model.SkipOverlap, 0, func(h *harness) { h.launchRun("j", t0+1, "m") }},
+		{"maintenance of", model.SkipMaintenance, 0, func(h *harness) {
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 		}},
 	}
 
@@ -177,7 +177,7 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 			}
 
 			h.startPlanned(id, h.now)
-			h.assertDropped(id, saltpeter.StartSkipped, test.text, "ops")
+			h.assertDropped(id, model.StartSkipped, test.text, "ops")
 			skips := h.store.View().Skips("j")
 			if len(skips) != 1 || skips[0].Reason != test.reason || !strings.Contains(skips[0].Detail, id) {
 				t.Fatalf("skips = %+v, want one for %s that names %s", skips, test.reason, id)
@@ -194,7 +194,7 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 				t.Errorf("load the snapshot: %v, or its skip doesn't name %s", err, id)
 			}
 
-			mustReject(t, h.apply(&CancelPlannedStart{ID: id}), saltpeter.CodeConflict)
+			mustReject(t, h.apply(&CancelPlannedStart{ID: id}), model.CodeConflict)
 		})
 	}
 }
@@ -202,16 +202,16 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
 	for name, end := range map[string]func(h *harness, run uint64){
 		"maintenance": func(h *harness, run uint64) {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 			h.resolveTo(run, "m")
 		},
-		"no match": func(h *harness, run uint64) { h.applyAsLeader(&EndRun{Run: run, State: saltpeter.RunNoTargets}) },
+		"no match": func(h *harness, run uint64) { h.applyAsLeader(&EndRun{Run: run, State: model.RunNoTargets}) },
 	} {
 		h := newPlanningHarness(t)
 		cmd := planCommand("k", plannedAt)
 		cmd.Request.Machines = []string{"m"}
 		end(h, h.startPlanned(h.apply(cmd).(RunStarted).RunID, plannedAt*1000).Num)
-		if events := h.store.View().Told(); len(events) != 1 || events[0].Type != saltpeter.EventStartDropped {
+		if events := h.store.View().Told(); len(events) != 1 || events[0].Type != model.EventStartDropped {
 			t.Errorf("%s: notifications = %+v, want one about the dropped start", name, events)
 		}
 	}
@@ -220,7 +220,7 @@ func TestPlannedRunWithoutMachinesIsReported(t *testing.T) {
 func TestPlannedRunThatSkipsSomeMachinesIsReported(t *testing.T) {
 	for state, prevent := range map[string]func(h *harness) (matched []string){
 		"maintenance": func(h *harness) []string {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "b"}})
 			return []string{"a", "b"}
 		},
 		"overlap": func(h *harness) []string {
@@ -248,8 +248,8 @@ func TestPlannedRunThatPicksOtherMachinesIsNotReported(t *testing.T) {
 	h := newPlanningHarness(t)
 	j := plannedJob()
 	j.NumberOfTargets = 1
-	h.configure(saltpeter.DefaultSettings(), j)
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"}})
+	h.configure(model.DefaultSettings(), j)
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "b"}})
 	h.endTargets(h.launchNext(h.resolveTo(h.startPlanned(h.plan("k"), plannedAt*1000).Num, "a", "b")), 0)
 	if events := h.store.View().Told(); len(events) > 0 {
 		t.Errorf("notifications = %+v, want none", events)
@@ -260,7 +260,7 @@ func TestPlannedRunWithoutMachinesIsReportedWhileJobIsFailing(t *testing.T) {
 	h := newPlanningHarness(t)
 	h.runToEnd("j", 1)
 	id := h.plan("k")
-	h.applyAsLeader(&EndRun{Run: h.startPlanned(id, plannedAt*1000).Num, State: saltpeter.RunNoTargets})
+	h.applyAsLeader(&EndRun{Run: h.startPlanned(id, plannedAt*1000).Num, State: model.RunNoTargets})
 	if events := h.store.View().Told(); len(events) != 2 || events[1].Run != id {
 		t.Errorf("notifications = %+v, want the earlier failure and that of the planned start", events)
 	}
@@ -270,14 +270,14 @@ func TestLatePlannedStartIsCheckedAgainstItsPlannedTime(t *testing.T) {
 	const at = plannedAt * 1000
 	h := newPlanningHarness(t)
 	id := h.plan("k")
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: at + 5000}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll, UntilMillis: at + 5000}})
 	h.startPlanned(id, at+20_000)
-	h.assertDropped(id, saltpeter.StartSkipped, "maintenance of", "ops")
+	h.assertDropped(id, model.StartSkipped, "maintenance of", "ops")
 
 	h = newPlanningHarness(t)
 	j := plannedJob()
 	j.StartWithin = 5 * time.Second
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	r := h.startPlanned(h.plan("k"), at+20_000)
 	deadline, reason := h.store.View().StartBy(r.Num)
 	if deadline != at+5000 || !strings.Contains(reason, "no leader was ready") {
@@ -292,8 +292,8 @@ func TestPlannedStartRunsLateOrQueued(t *testing.T) {
 	}
 	h = newPlanningHarness(t)
 	j := plannedJob()
-	j.Queue = saltpeter.QueueWait
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Queue = model.QueueWait
+	h.configure(model.DefaultSettings(), j)
 	h.launchRun("j", t0+1, "m")
 	if r := h.startPlanned(h.plan("k"), plannedAt*1000); r == nil || h.store.View().Held(r.Num) == nil {
 		t.Errorf("run = %+v, want one that waits for the unfinished run", r)
@@ -303,7 +303,7 @@ func TestPlannedStartRunsLateOrQueued(t *testing.T) {
 func TestPlanningIgnoresCurrentMaintenanceAndOverlap(t *testing.T) {
 	h := newPlanningHarness(t)
 	h.launchRun("j", t0+1, "m")
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 	if id := h.plan("k"); id != formatRunID("j", plannedAt) {
 		t.Errorf("ID = %s, want one with the planned time", id)
 	}
@@ -312,15 +312,15 @@ func TestPlanningIgnoresCurrentMaintenanceAndOverlap(t *testing.T) {
 func TestPlanningRejectsInvalidTimesAndTooManyStarts(t *testing.T) {
 	h := newPlanningHarness(t)
 	for _, at := range []int64{-1, t0, t0 + maxPlanAheadSeconds + 1, 1 << 62} {
-		mustReject(t, h.apply(planCommand("k", at)), saltpeter.CodeInvalid)
+		mustReject(t, h.apply(planCommand("k", at)), model.CodeInvalid)
 	}
 	mustReject(t, h.applyWith(Envelope{Millis: h.now, Groups: []string{"other"}}, planCommand("k", plannedAt)),
-		saltpeter.CodeForbidden)
+		model.CodeForbidden)
 	var id string
 	for i := range maxPlannedStartsPerJob {
 		id = h.plan(fmt.Sprint(i))
 	}
-	mustReject(t, h.apply(planCommand("k", plannedAt)), saltpeter.CodeTooMany)
+	mustReject(t, h.apply(planCommand("k", plannedAt)), model.CodeTooMany)
 	mustAccept(t, h.apply(&CancelPlannedStart{ID: id}))
 	h.plan("k")
 }
@@ -329,35 +329,35 @@ func TestCanceledPlannedStartNeverRuns(t *testing.T) {
 	h := newPlanningHarness(t)
 	id := h.plan("k")
 	cancel := &CancelPlannedStart{ID: id}
-	mustReject(t, h.applyWith(Envelope{Millis: h.now, Groups: []string{"other"}}, cancel), saltpeter.CodeForbidden)
+	mustReject(t, h.applyWith(Envelope{Millis: h.now, Groups: []string{"other"}}, cancel), model.CodeForbidden)
 	mustAccept(t, h.apply(cancel))
 	if h.plan("k") != id {
 		t.Error("a repeated request planned the canceled start again")
 	}
 	other := h.plan("k2")
 	mustAccept(t, h.apply(cancel)) // a delayed copy must not hit the new start for the same time
-	h.assertDropped(id, saltpeter.StartCanceled, "canceled by tester")
+	h.assertDropped(id, model.StartCanceled, "canceled by tester")
 	if h.startPlanned(id, plannedAt*1000) != nil || h.startPlanned(other, h.now) == nil {
 		t.Error("the canceled start ran, or the other one did not")
 	}
 	h.apply(&Retain{})
-	mustReject(t, h.apply(cancel), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(cancel), model.CodeNotFound)
 }
 
 func TestRevokedTokenLosesItsPlannedStarts(t *testing.T) {
 	h := newPlanningHarness(t)
-	h.startAs(Envelope{Actor: "ann", TokenHash: saltpeter.Digest{2}}, planCommand("signed out", plannedAt))
-	id := h.startAs(Envelope{Actor: "ann", TokenHash: saltpeter.Digest{3}}, planCommand("k", plannedAt))
+	h.startAs(Envelope{Actor: "ann", TokenHash: model.Digest{2}}, planCommand("signed out", plannedAt))
+	id := h.startAs(Envelope{Actor: "ann", TokenHash: model.Digest{3}}, planCommand("k", plannedAt))
 	putToken(h, "bob", 1)
 	putToken(h, "ann", 2)
-	h.apply(&RevokeToken{Hash: saltpeter.Digest{1}})
-	h.apply(&RevokeToken{Hash: saltpeter.Digest{2}, KeepStarts: true})
+	h.apply(&RevokeToken{Hash: model.Digest{1}})
+	h.apply(&RevokeToken{Hash: model.Digest{2}, KeepStarts: true})
 	if len(h.store.View().PlannedStarts("j")) != 2 {
 		t.Fatal("another user's token, or signing out, canceled the start")
 	}
 	putToken(h, "ann", 3)
-	h.apply(&RevokeToken{Hash: saltpeter.Digest{3}})
-	h.assertDropped(id, saltpeter.StartCanceled, "the token ann was revoked", "ops")
+	h.apply(&RevokeToken{Hash: model.Digest{3}})
+	h.assertDropped(id, model.StartCanceled, "the token ann was revoked", "ops")
 }
 
 func TestRestoreCancelsPlannedStarts(t *testing.T) {
@@ -367,16 +367,16 @@ func TestRestoreCancelsPlannedStarts(t *testing.T) {
 	later := h.plan("k2")
 	mustAccept(t, h.restore("r", parts))
 	for _, id := range []string{inBackup, later} {
-		h.assertDropped(id, saltpeter.StartCanceled, "restored", "ops")
+		h.assertDropped(id, model.StartCanceled, "restored", "ops")
 	}
 }
 
 func TestPlannedStartsAreListedByJobAndTime(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"), testJob("j_1"))
+	h.configure(model.DefaultSettings(), testJob("j"), testJob("j_1"))
 	for i, job := range []string{"j", "j_1", "j"} {
 		mustAccept(t, h.apply(&StartRun{
-			Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(i), At: plannedAt - int64(i)},
+			Request: model.StartRequest{Job: job, Key: fmt.Sprint(i), At: plannedAt - int64(i)},
 		}))
 	}
 	for job, want := range map[string][]string{"": {"2", "1", "0"}, "j": {"2", "0"}, "j_1": {"1"}} {
@@ -395,7 +395,7 @@ func TestScanOfPlannedStartsResumesWithinOneSecond(t *testing.T) {
 	ids := []string{h.plan("a"), h.plan("b"), h.plan("c"), h.plan("d")}
 
 	var got []string
-	h.store.View().ScanPlannedStarts(plannedAt*1000, ids[0], func(p saltpeter.PlannedStart) bool {
+	h.store.View().ScanPlannedStarts(plannedAt*1000, ids[0], func(p model.PlannedStart) bool {
 		got = append(got, p.ID)
 		return len(got) < 2
 	})

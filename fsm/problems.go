@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A problem is one thing that is wrong with a job, on one machine or as a whole. This file opens and ends the problems
@@ -24,14 +24,14 @@ const (
 )
 
 // alertKind returns the kind under which users see the problem.
-func (k problemKind) alertKind() saltpeter.AlertKind {
+func (k problemKind) alertKind() model.AlertKind {
 	switch k {
 	case problemFailed:
-		return saltpeter.AlertFailed
+		return model.AlertFailed
 	case problemLate:
-		return saltpeter.AlertLate
+		return model.AlertLate
 	default:
-		return saltpeter.AlertMissed
+		return model.AlertMissed
 	}
 }
 
@@ -71,13 +71,13 @@ type problem struct {
 	Marked           bool     `cbor:"25,keyasint,omitempty"`
 	MarkedSaltStates []uint32 `cbor:"26,keyasint,omitempty"`
 	// End says why the problem has ended. It is 0 while the problem is open.
-	End saltpeter.ProblemEnd `cbor:"27,keyasint,omitempty"`
+	End model.ProblemEnd `cbor:"27,keyasint,omitempty"`
 
 	// Stage is the furthest that the starts with this failure got. It is 0 for a failure from before Rules7.
 	Stage failureStage `cbor:"28,keyasint,omitempty"`
 	// Planned is true if a planned start has had this failure since it was last reported.
 	Planned bool `cbor:"29,keyasint,omitempty"`
-	// News is the [saltpeter.ProblemReport.News] of the report that added the problem to the alert.
+	// News is the [model.ProblemReport.News] of the report that added the problem to the alert.
 	News uint64 `cbor:"30,keyasint,omitempty"`
 	// AwaitsStartUntil is the time in Unix milliseconds until which a resumed failure waits for the next start, or 0.
 	AwaitsStartUntil int64 `cbor:"31,keyasint,omitempty"`
@@ -101,9 +101,9 @@ func (m *machineResult) stage() failureStage {
 	switch {
 	case m.Canceled:
 		return stageSpared
-	case m.State == saltpeter.Unreachable || m.State == saltpeter.Lost:
+	case m.State == model.Unreachable || m.State == model.Lost:
 		return stageDown
-	case m.State == saltpeter.NotStarted:
+	case m.State == model.NotStarted:
 		return stageNotStarted
 	default:
 		return stageCommand
@@ -216,13 +216,13 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 			continue
 		}
 		p := a.continueProblem(j, earlier)
-		isStoppedAgain := p.Reported && last.EndReason == saltpeter.ReasonRolloutStopped
+		isStoppedAgain := p.Reported && last.EndReason == model.ReasonRolloutStopped
 		if !p.Reportable || !earlier.isOpen() || isStoppedAgain {
 			p.Millis = st.FirstEndMillis
 		}
 		a.uncoverFailedTurn(&p, last, m)
 		p.Defaults = p.Defaults || st.needsDefaults()
-		p.OnlyOff = p.OnlyOff && m.State == saltpeter.Unreachable
+		p.OnlyOff = p.OnlyOff && m.State == model.Unreachable
 		p.Streak += boolToInt(p.Start != st.number() && !isRepeat)
 		if st.Planned && !isRepeat { // nobody watches it, and no further start will follow
 			p.Reportable = true
@@ -251,7 +251,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 
 // countsAsFailure reports whether the result m of a failed start is a problem.
 func (j *job) countsAsFailure(st *start, m *machineResult, outcome *startOutcome) bool {
-	isTolerated := m.State == saltpeter.Unreachable && outcome.toleratesOff
+	isTolerated := m.State == model.Unreachable && outcome.toleratesOff
 	return !m.isBusy() && !isTolerated && !j.isRepaired(st, m.Machine)
 }
 
@@ -296,10 +296,10 @@ func (p *problem) setResult(m *machineResult) (changed bool) {
 
 // endProblems ends each open or suspended problem for which decide returns a reason. r is the run that ends them, or
 // nil.
-func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.ProblemEnd) {
+func (a *applier) endProblems(j *job, r *run, decide func(*problem) model.ProblemEnd) {
 	suspended := slices.DeleteFunc(slices.Clone(j.Suspended), func(p problem) bool {
 		end := decide(&p)
-		return end != 0 && end != saltpeter.ProblemSuspended
+		return end != 0 && end != model.ProblemSuspended
 	})
 	for i := range j.Problems {
 		if !j.Problems[i].isOpen() {
@@ -312,7 +312,7 @@ func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.Pr
 
 		// A problem that was held back until its end is never reported.
 		p := &j.mutableProblems()[i]
-		if end == saltpeter.ProblemSuspended {
+		if end == model.ProblemSuspended {
 			suspended = append(suspended, *p)
 		}
 		p.Reportable = p.Reportable && !a.s.isHeldBack(j, p, a.env.Millis)
@@ -347,7 +347,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 	startedJob := st.Whole && r.Counts.Counted() > 0
 	endInMaintenance := a.s.endOfFailuresInMaintenance(j, r, targets)
 
-	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 		t := targets[p.Machine]
 		switch {
 		case p.Kind == problemLate || p.Start > st.number():
@@ -355,24 +355,24 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		case p.Kind == problemBlocked:
 			isFree := len(r.requestedMachines()) == 0 // a run that names other machines has only avoided the obstacle
 			if t != nil {
-				isFree = t.State != saltpeter.Overlapping
+				isFree = t.State != model.Overlapping
 			}
 			return fixedIf(startedJob && p.Start < st.number() && isFree && !a.s.hangsOn(j, p.Machine))
 		case p.Kind == problemFailed && picksMachines:
 			// The outcome of the start decides, but a killed start may have none.
-			hasSucceeded := t != nil && t.State == saltpeter.OK && p.canBeEndedBy(st)
-			return fixedIf(hasSucceeded && r.State == saltpeter.RunKilled && a.s.endsFailuresInKilledRuns())
+			hasSucceeded := t != nil && t.State == model.OK && p.canBeEndedBy(st)
+			return fixedIf(hasSucceeded && r.State == model.RunKilled && a.s.endsFailuresInKilledRuns())
 		case p.Machine == noMachine:
-			return fixedIf(startedJob && r.State != saltpeter.RunKilled && p.canBeEndedBy(st))
-		case t != nil && t.State == saltpeter.OK:
+			return fixedIf(startedJob && r.State != model.RunKilled && p.canBeEndedBy(st))
+		case t != nil && t.State == model.OK:
 			return fixedIf(p.canBeEndedBy(st))
 		case !hasAllTargets:
 			return 0
-		case t == nil || t.State == saltpeter.Unmatched:
-			return saltpeter.ProblemNotTargeted
+		case t == nil || t.State == model.Unmatched:
+			return model.ProblemNotTargeted
 		case !startedJob: // a run that ran nowhere is no recovery
 			return 0
-		case t.State == saltpeter.InMaintenance && a.isInMaintenance(t):
+		case t.State == model.InMaintenance && a.isInMaintenance(t):
 			return endInMaintenance // a canceled run's targets have this state too
 		default:
 			return 0
@@ -380,9 +380,9 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 	})
 }
 
-func fixedIf(isFixed bool) saltpeter.ProblemEnd {
+func fixedIf(isFixed bool) model.ProblemEnd {
 	if isFixed {
-		return saltpeter.ProblemFixed
+		return model.ProblemFixed
 	}
 	return 0
 }
@@ -391,7 +391,7 @@ func fixedIf(isFixed bool) saltpeter.ProblemEnd {
 func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0 && (st.Whole || !r.Partial) // r may be a repair
 	a.endLatenessAfterSuccess(j, st, r)
-	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 		switch {
 		case p.Kind == problemBlocked:
 			return fixedIf(p.Start == st.number() && !a.s.hangsOn(j, p.Machine))
@@ -409,10 +409,10 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 			return 0 // the repair would have ended the problem, if it had had the parameters that the problem needs
 		}
 		// A busy machine has no result to tolerate. It may even be dead, with an earlier run waiting for its answer.
-		if m.isBusy() || (m.State == saltpeter.Unreachable && !p.OnlyOff) {
+		if m.isBusy() || (m.State == model.Unreachable && !p.OnlyOff) {
 			return 0
 		}
-		return saltpeter.ProblemTolerated
+		return model.ProblemTolerated
 	})
 }
 
@@ -420,14 +420,14 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 func (a *applier) updateProblemAfterLateResult(j *job, st *start, r *run, result *machineResult) {
 	p := j.findProblem(problemFailed, result.Machine)
 	switch {
-	case result.State == saltpeter.OK:
-		a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	case result.State == model.OK:
+		a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 			return fixedIf(p.Kind == problemFailed && p.Machine == result.Machine && p.canBeEndedBy(st))
 		})
 	case p != nil && p.Ref == result.Ref:
 		corrected := *p
 		hasRebooted := r.targetAt(result.Ref.Target).hasFlag(flagRebooted) // then it has only been down
-		hasFailed := (result.State == saltpeter.Failed && !hasRebooted) || result.State == saltpeter.TimedOut
+		hasFailed := (result.State == model.Failed && !hasRebooted) || result.State == model.TimedOut
 		if hasFailed && p.isOpen() && a.s.tracksNews() && corrected.advanceStage(p, result) {
 			j.Reports.ChangedMillis = a.env.Millis
 		}
@@ -454,7 +454,7 @@ func (a *applier) settleProblems(j *job) {
 		}
 	}
 	if !j.Active {
-		a.endProblems(j, nil, func(*problem) saltpeter.ProblemEnd { return saltpeter.ProblemJobRemoved })
+		a.endProblems(j, nil, func(*problem) model.ProblemEnd { return model.ProblemJobRemoved })
 	}
 
 	hasAudience := len(a.s.channelsOfJob(j)) > 0

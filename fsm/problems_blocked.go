@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file opens the problems of a run that doesn't end. The state counts the starts that each run has blocked, and
@@ -48,7 +48,7 @@ func (j *job) isBlockedBy(r *run) bool {
 }
 
 // markRunsDelayed forgets the starts that were skipped behind the runs which, according to claim, wait for the nodes.
-func (a *applier) markRunsDelayed(j *job, claim *saltpeter.Claim) {
+func (a *applier) markRunsDelayed(j *job, claim *model.Claim) {
 	a.s.eachActiveRun(j.Name, func(r *run) bool {
 		if r.Num >= claim.DelayedRun {
 			b := j.mutableBlockerOf(r)
@@ -80,9 +80,9 @@ func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
 
 // RunInProgress holds the facts that show whether a run hangs.
 type RunInProgress struct {
-	Run *saltpeter.Run
+	Run *model.Run
 	// Job is the job's current definition, and RunsWith that of the run.
-	Job, RunsWith *saltpeter.Job
+	Job, RunsWith *model.Job
 	// SinceMillis is the time from which the run's duration counts.
 	SinceMillis int64
 	// UsualMillis is the longest duration among the job's recent runs, or 0 if there were none.
@@ -108,7 +108,7 @@ func (v *View) RunsInProgress(yield func(RunInProgress) bool) {
 
 func (s *state) findRunThatMayHang(num uint64) (j *job, r *run, ok bool) {
 	r, ok = s.runs.Get(num)
-	if !ok || !r.isActive() || r.Cause == saltpeter.CauseExec || !s.leavesHangsToLeader() {
+	if !ok || !r.isActive() || r.Cause == model.CauseExec || !s.leavesHangsToLeader() {
 		return nil, nil, false
 	}
 	j, _ = s.jobs.Get(r.Job)
@@ -143,12 +143,12 @@ func (s *state) hangsOn(j *job, machine string) bool {
 // recordBlockedMachines records the runs behind which the new run r has skipped machines. A machine that has not
 // answered its launch is no obstacle for long, and gets a result of its own.
 func (a *applier) recordBlockedMachines(r *run) {
-	if r.Counts[saltpeter.Overlapping] == 0 || len(r.requestedMachines()) > 0 {
+	if r.Counts[model.Overlapping] == 0 || len(r.requestedMachines()) > 0 {
 		return
 	}
 	var blockers []string
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
-		runsCommand := other.Counts[saltpeter.Granted]+other.Counts[saltpeter.Started] > 0 || other.Backs > 0
+		runsCommand := other.Counts[model.Granted]+other.Counts[model.Started] > 0 || other.Backs > 0
 		if other.Num < r.Num && runsCommand {
 			blockers = append(blockers, other.ID)
 		}
@@ -182,7 +182,7 @@ func (a *applier) openBlockedProblems(j *job, r *run, b *blocker) {
 		p.Start = startNumber
 		p.Run = r.Num
 		p.RunID = r.ID
-		p.Text = saltpeter.SkipOverlap.String()
+		p.Text = model.SkipOverlap.String()
 		p.Count = b.Skips
 		p.DueSecond = b.FirstSecond
 		p.Silent = isLate && !p.Reportable

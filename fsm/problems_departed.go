@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // A run on all of a job's machines shows by itself which of them have left. A run on named machines doesn't, so the
@@ -39,9 +39,9 @@ func (a *applier) forgetDepartedMachines(j *job, st *start, r *run) {
 	}
 	st.Departed = nil
 	hasLeft := sets.Of(departed)
-	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 		if p.Kind == problemFailed && hasLeft[p.Machine] && p.Start <= st.number() {
-			return saltpeter.ProblemNotTargeted
+			return model.ProblemNotTargeted
 		}
 		return 0
 	})
@@ -53,7 +53,7 @@ func (a *applier) forgetDepartedMachines(j *job, st *start, r *run) {
 			continue
 		}
 		// Like a repair, a departure completes no start that a newer one has superseded.
-		if last, ok := a.s.runs.Get(other.lastAttempt()); ok && other.Superseded && last.State != saltpeter.RunOK {
+		if last, ok := a.s.runs.Get(other.lastAttempt()); ok && other.Superseded && last.State != model.RunOK {
 			other.HasSucceeded = other.HasSucceeded ||
 				slices.ContainsFunc(other.Machines, func(m machineResult) bool { return hasLeft[m.Machine] })
 		}
@@ -72,18 +72,18 @@ func (j *job) findDepartures(r *run) (machines []string) {
 	if len(r.Machines) == 0 {
 		for i := range j.Problems {
 			p := &j.Problems[i]
-			if p.End != saltpeter.ProblemNotTargeted || j.Reports.EndedBy.Num != r.Num {
+			if p.End != model.ProblemNotTargeted || j.Reports.EndedBy.Num != r.Num {
 				continue
 			}
 			index, isTarget := r.findMachine(p.Machine)
-			if !isTarget || r.targetAt(index).State == saltpeter.Unmatched {
+			if !isTarget || r.targetAt(index).State == model.Unmatched {
 				machines = append(machines, p.Machine)
 			}
 		}
 		return machines
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.State == saltpeter.Unmatched && t.Batch != noBatch {
+		if t := r.targetAt(i); t.State == model.Unmatched && t.Batch != noBatch {
 			machines = append(machines, t.machineName())
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // startAfterDeparture starts "j" on the named machines, after the machine left has stopped matching it.
 func (h *harness) startAfterDeparture(left string, named ...string) uint64 {
-	request := saltpeter.StartRequest{Job: "j", Key: "departure", Machines: named}
+	request := model.StartRequest{Job: "j", Key: "departure", Machines: named}
 	num := h.apply(&StartRun{Request: request}).(RunStarted).Run
 	matched := slices.DeleteFunc(slices.Clone(named), func(name string) bool { return name == left })
 	h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: matched, Left: []string{left}})
@@ -21,13 +21,13 @@ func TestStartOnNamedMachinesEndsFailureOfMachineThatLeft(t *testing.T) {
 		name      string
 		codes     []int // of the first run, in which m1 fails
 		named     []string
-		wantClass saltpeter.RunClass
+		wantClass model.RunClass
 		wantAfter int
 	}{
-		{"only that machine", []int{1, 0}, []string{"m1"}, saltpeter.ClassSkipped, 1},
-		{"another machine", []int{1, 0}, []string{"m2"}, saltpeter.ClassOK, 1},
-		{"both failing machines", []int{1, 1}, []string{"m1", "m2"}, saltpeter.ClassOK, 1},
-		{"no machine has succeeded", []int{1}, []string{"m1"}, saltpeter.ClassSkipped, 0},
+		{"only that machine", []int{1, 0}, []string{"m1"}, model.ClassSkipped, 1},
+		{"another machine", []int{1, 0}, []string{"m2"}, model.ClassOK, 1},
+		{"both failing machines", []int{1, 1}, []string{"m1", "m2"}, model.ClassOK, 1},
+		{"no machine has succeeded", []int{1}, []string{"m1"}, model.ClassSkipped, 0},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestStartOnNamedMachinesEndsFailureOfMachineThatLeft(t *testing.T) {
 				t.Errorf("problems = %+v, class = %s; want none and %s",
 					status.Problems, h.run(num).Class(), test.wantClass)
 			}
-			if ended := h.store.View().Told()[1].Report.Ended; ended[0].End != saltpeter.ProblemNotTargeted {
+			if ended := h.store.View().Told()[1].Report.Ended; ended[0].End != model.ProblemNotTargeted {
 				t.Errorf("reported ends = %+v, want that m1 has left", ended)
 			}
 			h.assertStartsAfterSuccess(test.wantAfter)
@@ -69,8 +69,8 @@ func TestNamedMachineThatDeclinesHasLeft(t *testing.T) {
 	h.runEverywhere(1, 0)
 	launch := h.launchManually("j", []string{"m1"})
 
-	declined := saltpeter.TargetEnd{From: saltpeter.Launched, State: saltpeter.Unmatched}
-	h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{declined}})
+	declined := model.TargetEnd{From: model.Launched, State: model.Unmatched}
+	h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []model.TargetEnd{declined}})
 
 	h.assertReports("failed m1", "over")
 	h.assertStartsAfterSuccess(1)
@@ -87,7 +87,7 @@ func TestDepartureStartsNoDependentJobIfItsRunFails(t *testing.T) {
 }
 
 func TestOlderRunDoesNotReopenProblemOfMachineThatLeft(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.AllowOverlap = true })
+	h := newReportingHarness(t, func(j *model.Job) { j.AllowOverlap = true })
 	h.runEverywhere(0, asUnreachable)
 	older := h.launchManually("j", nil, "m1", "m2")
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A start's failures normally become problems when it ends. But one machine can keep it from ending for days. So once
@@ -23,11 +23,11 @@ type bestCase struct {
 // no retry is left, and some machine's failure has not been opened.
 func (s *state) findCertainFailure(num uint64) *bestCase {
 	r, ok := s.runs.Get(num)
-	if !ok || r.State != saltpeter.RunRunning || !s.opensFailuresEarly() {
+	if !ok || r.State != model.RunRunning || !s.opensFailuresEarly() {
 		return nil
 	}
 	counts := r.CumulativeCounts()
-	if counts.Counted() == int(counts[saltpeter.OK]) {
+	if counts.Counted() == int(counts[model.OK]) {
 		return nil
 	}
 	j, _ := s.jobs.Get(r.Job)
@@ -45,7 +45,7 @@ func (s *state) findCertainFailure(num uint64) *bestCase {
 		i, isTarget := r.findMachine(m.Machine)
 		isBeingRetried := isTarget && !r.targetAt(i).State.Final()
 		isBeingReplaced := !isTarget && r.Attempt != nil && slices.Contains(r.Attempt.Instead, m.Machine)
-		mayEnd := m.State == saltpeter.Lost || isBeingRetried || isBeingReplaced ||
+		mayEnd := m.State == model.Lost || isBeingRetried || isBeingReplaced ||
 			slices.Contains(st.Departed, m.Machine)
 		best.Excused += boolToInt(mayEnd)
 		return mayEnd

@@ -5,17 +5,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // repeatedReport returns what Alertmanager gets each minute about the job "j".
-func (h *harness) repeatedReport() *saltpeter.ProblemReport {
+func (h *harness) repeatedReport() *model.ProblemReport {
 	e, _ := h.store.View().AlertEvent("j")
 	return e.Report
 }
 
 func TestEachLaterProblemReplacesTheNews(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.FinishWithin = time.Minute })
+	h := newReportingHarness(t, func(j *model.Job) { j.FinishWithin = time.Minute })
 
 	h.runEverywhere(0, asUnreachable)
 	first := h.repeatedReport()
@@ -40,7 +40,7 @@ func TestEachLaterProblemReplacesTheNews(t *testing.T) {
 	if second.News == 0 || second.EndedNews != 0 || !second.WasMarked || second.Problem.Known {
 		t.Errorf("second report = %+v, want the first news, after a mark", second)
 	}
-	if third.News <= second.News || third.EndedNews != second.News || third.Problem.Kind != saltpeter.AlertLate {
+	if third.News <= second.News || third.EndedNews != second.News || third.Problem.Kind != model.AlertLate {
 		t.Errorf("third report = %+v, want the lateness in place of news %d", third, second.News)
 	}
 	if repaired.News != 0 || repaired.EndedNews != third.News {
@@ -50,7 +50,7 @@ func TestEachLaterProblemReplacesTheNews(t *testing.T) {
 
 func TestUpgradeRepeatsNoFailure(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules6{})
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	h.runEverywhere(1, asUnreachable)
 	h.runEverywhere(asUnreachable, asUnreachable)
 	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
@@ -69,16 +69,16 @@ func TestUpgradeRepeatsNoFailure(t *testing.T) {
 
 func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
 	for _, isStartDelayed := range []bool{false, true} {
-		h := newReportingHarness(t, func(j *saltpeter.Job) { j.FinishWithin = time.Minute })
+		h := newReportingHarness(t, func(j *model.Job) { j.FinishWithin = time.Minute })
 		launch := h.launchManually("j", nil, "m1")
 		h.requestGrant(launch, 0, 1)
 		if !isStartDelayed {
-			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+			h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 		}
 
 		h.now += 120_000
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: 120_000})
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, AtMillis: 10_000})
+		h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted, AtMillis: 120_000})
+		h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateResult, Seq: 1, AtMillis: 10_000})
 
 		target, run := h.target(targetRef(launch, 0)), h.run(launch.Run)
 		got := []int64{target.EndedMillis - target.StartedMillis, run.EndedMillis - target.StartedMillis}
@@ -90,7 +90,7 @@ func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
 }
 
 func TestJobThatPicksMachinesRepeatsNoFailure(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NumberOfTargets = 2 })
+	h := newReportingHarness(t, func(j *model.Job) { j.NumberOfTargets = 2 })
 
 	for range 3 {
 		h.runEverywhere(asUnreachable, 1)
@@ -126,7 +126,7 @@ func TestMarkEndsTheNews(t *testing.T) {
 }
 
 func TestAlertIsKnownOnceOnlyMarkedProblemsRemain(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NotifyAfter = 2 })
+	h := newReportingHarness(t, func(j *model.Job) { j.NotifyAfter = 2 })
 	h.runEverywhere(1, 0)
 	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
 
@@ -148,7 +148,7 @@ func TestProblemThatEndsBeforeItsReportIsPastNews(t *testing.T) {
 	h.runEverywhere(0, asUnreachable)
 	h.reportProblems(ReportPace{})
 
-	hasPastNews := func(e saltpeter.Event) bool { return e.Report != nil && e.Report.PastNews != 0 }
+	hasPastNews := func(e model.Event) bool { return e.Report != nil && e.Report.PastNews != 0 }
 	if report := h.repeatedReport(); !slices.ContainsFunc(h.events(), hasPastNews) || report.EndedNews != 0 {
 		t.Errorf("repeated report = %+v, want past news before it, which it doesn't end", report)
 	}

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file opens the problems of a job that doesn't get its work done in time: a start is missed, or exceeds
 // finish_within.
 
 // openMissedProblem records that no node made the starts in skip. Only a later start ends the problem.
-func (a *applier) openMissedProblem(j *job, skip *saltpeter.Skip, count int) {
+func (a *applier) openMissedProblem(j *job, skip *model.Skip, count int) {
 	p := a.continueProblem(j, j.findProblem(problemMissed, noMachine))
 	if p.Streak == 0 {
 		p.DueSecond = skip.First
@@ -125,7 +125,7 @@ func (a *applier) endLateness(j *job, st *start, r *run) {
 	if slices.ContainsFunc(j.Starts, func(other start) bool { return other.Open && other.Late }) {
 		return
 	}
-	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 		return fixedIf(p.Kind == problemLate && (st.Late || p.Start <= st.number()) && (st.Whole || p.Partial))
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job's channels are sent the difference between its open problems and those that they know of. The leader decides
@@ -27,7 +27,7 @@ type reportLog struct {
 	LastChannels []string `cbor:"5,keyasint,omitempty"`
 	// Outdated lists the alert's channels that missed a report, because the job didn't have them at the time.
 	Outdated []string `cbor:"6,keyasint,omitempty"`
-	// News, EndedNews and WasMarked are described in [saltpeter.ProblemReport].
+	// News, EndedNews and WasMarked are described in [model.ProblemReport].
 	News      uint64 `cbor:"7,keyasint,omitempty"`
 	EndedNews uint64 `cbor:"8,keyasint,omitempty"`
 	WasMarked bool   `cbor:"9,keyasint,omitempty"`
@@ -231,7 +231,7 @@ func (s *state) addedChannels(j *job) []string {
 // notifiedChannels returns the channels that know of the job's alert and still exist.
 func (s *state) notifiedChannels(j *job) []string {
 	return slices.DeleteFunc(slices.Clone(j.Alert.Channels), func(name string) bool {
-		hasName := func(c saltpeter.Channel) bool { return c.Name == name }
+		hasName := func(c model.Channel) bool { return c.Name == name }
 		exists := slices.ContainsFunc(s.revision.Settings.Channels, hasName)
 		return !exists && !slices.Contains(s.channelsOfJob(j), name)
 	})
@@ -260,7 +260,7 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 		a.clearKnownFailure(j, noActor)
 	}
 	u := a.s.findUnreported(j, a.env.Millis)
-	report := saltpeter.ProblemReport{Unsteady: pace.Unsteady(), Settled: u.Pace.Unsteady() && !pace.Unsteady()}
+	report := model.ProblemReport{Unsteady: pace.Unsteady(), Settled: u.Pace.Unsteady() && !pace.Unsteady()}
 	if u.New || u.Ended || report.Settled {
 		j.Reports.Pace = pace
 	}
@@ -297,7 +297,7 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 
 // reportNewProblems emits an event for each kind of problem that some channel doesn't know all of. It reports whether
 // all channels then have the job's current status, including which problems have ended.
-func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isComplete bool) {
+func (a *applier) reportNewProblems(j *job, report model.ProblemReport) (isComplete bool) {
 	added := a.s.addedChannels(j)
 	if !j.isRetrying() { // until the retry is over, these problems count as open for the channels
 		report.Ended, report.EndedCount = j.listEndedProblems()
@@ -343,15 +343,15 @@ func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isC
 			a.raiseJobAlert(j, event, a.s.channelsOfJob(j))
 			isComplete = true
 		} else if len(added) > 0 && slices.ContainsFunc(known, isReportedAndUnmarked) {
-			a.raiseJobAlert(j, j.newAlertEvent(known, nil, saltpeter.ProblemReport{}), added)
+			a.raiseJobAlert(j, j.newAlertEvent(known, nil, model.ProblemReport{}), added)
 		}
 	}
 	return isComplete && !hasEndedNews
 }
 
 // raiseJobAlert sends the event to the channels, and records it as the job's alert.
-func (a *applier) raiseJobAlert(j *job, e saltpeter.Event, channels []string) {
-	alert := saltpeter.Alert{Millis: a.env.Millis}
+func (a *applier) raiseJobAlert(j *job, e model.Event, channels []string) {
+	alert := model.Alert{Millis: a.env.Millis}
 	if j.Alert == nil {
 		j.Reports.AlertGroup = j.Group
 	} else {
@@ -371,7 +371,7 @@ func (a *applier) raiseJobAlert(j *job, e saltpeter.Event, channels []string) {
 		}
 	}
 	j.Reports.Outdated = outdated
-	alert.Kind = saltpeter.AlertKind(e.State)
+	alert.Kind = model.AlertKind(e.State)
 	alert.Run = e.Run
 	alert.Text = sanitizeEventText(e.Text)
 	j.Alert = &alert
@@ -382,7 +382,7 @@ func (a *applier) raiseJobAlert(j *job, e saltpeter.Event, channels []string) {
 }
 
 // addressAlertEvent completes an event about the job's alert.
-func (s *state) addressAlertEvent(j *job, e saltpeter.Event, channels []string) saltpeter.Event {
+func (s *state) addressAlertEvent(j *job, e model.Event, channels []string) model.Event {
 	e.Job = j.Name
 	e.Group = j.Group
 	e.Channels = channels
@@ -395,16 +395,16 @@ func (s *state) addressAlertEvent(j *job, e saltpeter.Event, channels []string) 
 }
 
 // reportRecovery ends the job's alert, and notifies the channels that received it.
-func (a *applier) reportRecovery(j *job, report saltpeter.ProblemReport) {
+func (a *applier) reportRecovery(j *job, report model.ProblemReport) {
 	endedBy := j.Reports.EndedBy
 	if endedBy.ID == "" {
 		endedBy.Text = jobRemovedText.current
 	}
-	e := saltpeter.Event{
-		Type:   saltpeter.EventAlertEnded,
+	e := model.Event{
+		Type:   model.EventAlertEnded,
 		State:  string(j.Alert.Kind),
 		Run:    endedBy.ID,
-		Ref:    saltpeter.TargetRef{Run: endedBy.Num},
+		Ref:    model.TargetRef{Run: endedBy.Num},
 		Text:   endedBy.Text,
 		Report: &report,
 	}
@@ -448,16 +448,16 @@ func (a *applier) remindChannel(channel string) {
 		return // the command is a repeat
 	}
 	others := slices.DeleteFunc(slices.Clone(s.Reminders), func(r reminder) bool {
-		_, exists := s.findFeedReader(saltpeter.ReaderOfChannel(r.Channel))
+		_, exists := s.findFeedReader(model.ReaderOfChannel(r.Channel))
 		return r.Channel == channel || !exists
 	})
 	s.Reminders = slices.Concat(others, []reminder{{Channel: channel, Millis: a.env.Millis}})
 
 	// The list of recent notifications gets none of these events, or they would push out all others.
-	report := saltpeter.ProblemReport{Reminder: true}
+	report := model.ProblemReport{Reminder: true}
 	for i := range s.ClusterAlerts {
 		if alert := &s.ClusterAlerts[i]; slices.Contains(alert.Channels, channel) {
-			e := newClusterAlertEvent(saltpeter.EventAlertRaised, alert)
+			e := newClusterAlertEvent(model.EventAlertRaised, alert)
 			e.Channels = []string{channel}
 			e.Report = &report
 			a.emitEvent(e)

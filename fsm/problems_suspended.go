@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // When a full start leaves out a failing machine for maintenance, the failure ends as far as the job's status and its
@@ -21,24 +21,24 @@ func (a *applier) isInMaintenance(t *target) bool {
 
 // endOfFailuresInMaintenance returns what becomes of the failures on the machines that r has left out for maintenance.
 // They are tolerated if r would have been ok even with them.
-func (s *state) endOfFailuresInMaintenance(j *job, r *run, targets map[string]*target) saltpeter.ProblemEnd {
-	if !s.suspendsFailures() || r.Counts[saltpeter.InMaintenance] == 0 {
-		return saltpeter.ProblemInMaintenance
+func (s *state) endOfFailuresInMaintenance(j *job, r *run, targets map[string]*target) model.ProblemEnd {
+	if !s.suspendsFailures() || r.Counts[model.InMaintenance] == 0 {
+		return model.ProblemInMaintenance
 	}
 	counts := r.CumulativeCounts()
-	counted, unreachable := counts.Counted(), int(counts[saltpeter.Unreachable])
+	counted, unreachable := counts.Counted(), int(counts[model.Unreachable])
 	for _, p := range slices.Concat(j.Problems, j.Suspended) {
 		t := targets[p.Machine]
-		if p.Kind == problemFailed && p.isOpen() && t != nil && t.State == saltpeter.InMaintenance {
+		if p.Kind == problemFailed && p.isOpen() && t != nil && t.State == model.InMaintenance {
 			counted++
 			unreachable += boolToInt(p.OnlyOff)
 		}
 	}
-	outcome := outcomeByThresholds(s.definitionOfRun(r), int(counts[saltpeter.OK]), unreachable, counted)
-	if outcome.state == saltpeter.RunOK {
-		return saltpeter.ProblemTolerated
+	outcome := outcomeByThresholds(s.definitionOfRun(r), int(counts[model.OK]), unreachable, counted)
+	if outcome.state == model.RunOK {
+		return model.ProblemTolerated
 	}
-	return saltpeter.ProblemSuspended
+	return model.ProblemSuspended
 }
 
 // Resumption asks to open those of a job's suspended failures whose maintenance has ended.

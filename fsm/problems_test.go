@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertReports checks what the channels were sent since the last call. A report is written as its kind, and the
@@ -21,7 +21,7 @@ func (h *harness) assertReports(want ...string) {
 		}
 		words := []string{e.State}
 		switch {
-		case e.Type == saltpeter.EventAlertEnded:
+		case e.Type == model.EventAlertEnded:
 			words[0] = "over"
 		case e.Report.Update:
 			words[0] = "update"
@@ -43,7 +43,7 @@ func (h *harness) assertReports(want ...string) {
 }
 
 // newReportingHarness configures a job "j" that notifies "ops", and a job "b" that starts after it.
-func newReportingHarness(t *testing.T, edit func(*saltpeter.Job)) *harness {
+func newReportingHarness(t *testing.T, edit func(*model.Job)) *harness {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	if edit != nil {
@@ -51,12 +51,12 @@ func newReportingHarness(t *testing.T, edit func(*saltpeter.Job)) *harness {
 	}
 	dependent := dependentJob("b")
 	dependent.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), dependent, j)
+	h.configure(model.DefaultSettings(), dependent, j)
 	return h
 }
 
 // runEverywhere runs the job "j" on the machines m1, m2 and so on, with one result for each (see endTargets).
-func (h *harness) runEverywhere(codes ...int) *saltpeter.Launch {
+func (h *harness) runEverywhere(codes ...int) *model.Launch {
 	h.t.Helper()
 	var machines []string
 	for i := range codes {
@@ -79,7 +79,7 @@ func (h *harness) assertStartsAfterSuccess(want int) {
 	}
 }
 
-func withOneRetry(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute} }
+func withOneRetry(j *model.Job) { j.Retry = model.Retry{Times: 1, Delay: time.Minute} }
 
 func TestDeadMachineHidesNoOtherFailure(t *testing.T) {
 	h := newReportingHarness(t, nil)
@@ -99,8 +99,8 @@ func TestDeadMachineHidesNoOtherFailure(t *testing.T) {
 }
 
 func TestMachineThatIsOffKeepsItsFailure(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
-		j.Unreachable = saltpeter.FullShare
+	h := newReportingHarness(t, func(j *model.Job) {
+		j.Unreachable = model.FullShare
 		j.NotifyAfter = 2
 	})
 
@@ -118,7 +118,7 @@ func TestMachineThatIsOffKeepsItsFailure(t *testing.T) {
 func TestSkippingDeadMachineIsNoRecovery(t *testing.T) {
 	for _, notifyAfter := range []int{1, 3} {
 		t.Run(fmt.Sprint("notify_after ", notifyAfter), func(t *testing.T) {
-			h := newReportingHarness(t, func(j *saltpeter.Job) { j.NotifyAfter = notifyAfter })
+			h := newReportingHarness(t, func(j *model.Job) { j.NotifyAfter = notifyAfter })
 			h.runEverywhere(0, asUnreachable)
 
 			for range 2 {
@@ -183,9 +183,9 @@ func TestRetryKeepsNewerFailureOnOtherMachine(t *testing.T) {
 }
 
 func TestNewerFailureWithinThresholdDelaysNoDependentJob(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Success = saltpeter.FullShare / 4 * 3
+		j.Success = model.FullShare / 4 * 3
 	})
 	first := h.runEverywhere(1, 1, 0, 0)
 	h.runOn("m4", 1)
@@ -198,9 +198,9 @@ func TestNewerFailureWithinThresholdDelaysNoDependentJob(t *testing.T) {
 }
 
 func TestFailureOfSparedMachineIsNew(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
-		j.Batch = saltpeter.Batch{Size: 1}
-		j.StopAfter = saltpeter.MachineLimit{Machines: 1}
+	h := newReportingHarness(t, func(j *model.Job) {
+		j.Batch = model.Batch{Size: 1}
+		j.StopAfter = model.MachineLimit{Machines: 1}
 	})
 	failFirstOf := func(machines ...string) {
 		launch := h.launchManually("j", nil, machines...)
@@ -224,7 +224,7 @@ func TestCommandThatRunsDuringRestoreIsReportedAsLost(t *testing.T) {
 	h.startAll(h.launchManually("j", nil, "m1"))
 
 	mustAccept(t, h.restore("r", parts))
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeAll}))
 	h.assertReports("failed m1")
 
 	h.runEverywhere(0)
@@ -261,7 +261,7 @@ func TestForeignRestoreReportsNothingDuringItsMaintenance(t *testing.T) {
 			mustAccept(t, drill.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
 			drill.assertReports()
 
-			mustAccept(t, drill.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+			mustAccept(t, drill.apply(&LiftWindow{Scope: model.ScopeAll}))
 			drill.assertReports(test.want...)
 		})
 	}
@@ -271,9 +271,9 @@ func TestRetryOfFailedLaunchLeavesOutCoveredMachines(t *testing.T) {
 	for name, named := range map[string][]string{"named machines": {"m1", "m2"}, "all machines": nil} {
 		t.Run(name, func(t *testing.T) {
 			h := newReportingHarness(t, withOneRetry)
-			request := saltpeter.StartRequest{Job: "j", Key: "first", Machines: named}
+			request := model.StartRequest{Job: "j", Key: "first", Machines: named}
 			first := h.apply(&StartRun{Request: request}).(RunStarted).Run
-			h.applyAsLeader(&EndRun{Run: first, State: saltpeter.RunLaunchFailed})
+			h.applyAsLeader(&EndRun{Run: first, State: model.RunLaunchFailed})
 			h.runOn("m1", 0)
 			h.now += 60_000
 
@@ -336,7 +336,7 @@ func TestOnlyFailureOfAutomaticStartNeedsDefaultParametersToEnd(t *testing.T) {
 			j := notifyingJob("j", 0, "ops")
 			j.Parameters = map[string]string{"DRY": "yes|no"}
 			j.Env = map[string]string{"DRY": "no"}
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 			run := func(dry string, code int) {
 				h.endAll(h.launchNext(h.resolveTo(h.startManually("j", map[string]string{"DRY": dry}), "m1")), code)
 			}
@@ -365,7 +365,7 @@ func TestOnlyFailureOfAutomaticStartNeedsDefaultParametersToEnd(t *testing.T) {
 
 func TestMarkCoversOnlyOpenProblems(t *testing.T) {
 	h := newReportingHarness(t, nil)
-	mustReject(t, h.apply(&MarkKnown{Job: "j"}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&MarkKnown{Job: "j"}), model.CodeConflict)
 	h.runEverywhere(1, 0)
 	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
 	h.assertReports("failed m1")
@@ -439,21 +439,21 @@ func TestRecoveryWaitsForRetryOfOtherFailure(t *testing.T) {
 }
 
 func TestRemovedJobReportsFailureThatAwaitedItsRetry(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
 		j.NotifyAfter = 2
 	})
 	h.runEverywhere(1)
 
-	h.configure(saltpeter.DefaultSettings())
+	h.configure(model.DefaultSettings())
 
 	h.assertReports("failed m1")
 }
 
 func TestRemovedJobStartsNoFurtherBatch(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.Batch.Size = 1 })
+	h := newReportingHarness(t, func(j *model.Job) { j.Batch.Size = 1 })
 	launch := h.launchManually("j", nil, "m1", "m2")
-	h.configure(saltpeter.DefaultSettings())
+	h.configure(model.DefaultSettings())
 	h.endTargets(launch, 0)
 
 	if next := h.launchNext(launch.Run); next != nil {
@@ -466,16 +466,16 @@ func TestNewChannelIsNotifiedOfOpenProblems(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.runEverywhere(1)
 
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "dba"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "dba"))
 	h.runEverywhere(0)
 
 	h.assertAlerts("alert-raised failed j ops", "alert-raised failed j dba", "alert-ended failed j dba")
 }
 
 func TestFailedPlannedStartIgnoresNotifyAfter(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NotifyAfter = 2 })
+	h := newReportingHarness(t, func(j *model.Job) { j.NotifyAfter = 2 })
 	at := h.now/1000 + 60
-	id := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", At: at}}).(RunStarted).RunID
+	id := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", At: at}}).(RunStarted).RunID
 
 	h.endAll(h.launchNext(h.resolveTo(h.startPlanned(id, at*1000).Num, "m1")), 1)
 
@@ -483,7 +483,7 @@ func TestFailedPlannedStartIgnoresNotifyAfter(t *testing.T) {
 }
 
 func TestJobThatPicksMachinesHasOneProblem(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NumberOfTargets = 1 })
+	h := newReportingHarness(t, func(j *model.Job) { j.NumberOfTargets = 1 })
 
 	for _, machine := range []string{"m1", "m2", "m3"} {
 		h.endTargets(h.launchManually("j", nil, machine), 1)
@@ -506,7 +506,7 @@ func (h *harness) openHangs() {
 }
 
 func TestLateRunDoesNotRepeatFailure(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.FinishWithin = time.Minute })
+	h := newReportingHarness(t, func(j *model.Job) { j.FinishWithin = time.Minute })
 
 	for range 3 {
 		launch := h.launchManually("j", nil, "m1")
@@ -521,19 +521,19 @@ func TestLateRunDoesNotRepeatFailure(t *testing.T) {
 func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 	tests := []struct {
 		name    string
-		release func(*harness, *saltpeter.Launch)
+		release func(*harness, *model.Launch)
 	}{
-		{"its result", func(h *harness, lost *saltpeter.Launch) {
+		{"its result", func(h *harness, lost *model.Launch) {
 			h.report(targetRef(lost, 0), 1, resultUpdate(1, 1))
 			h.assertReports("failed m1")
 		}},
-		{"a kill", func(h *harness, lost *saltpeter.Launch) { mustAccept(h.t, h.apply(&Kill{Run: lost.Run})) }},
-		{"a reboot", func(h *harness, lost *saltpeter.Launch) { h.endByReboot(targetRef(lost, 0), saltpeter.Lost) }},
-		{"the timeout", func(h *harness, _ *saltpeter.Launch) { h.now += 2 * time.Hour.Milliseconds() }},
+		{"a kill", func(h *harness, lost *model.Launch) { mustAccept(h.t, h.apply(&Kill{Run: lost.Run})) }},
+		{"a reboot", func(h *harness, lost *model.Launch) { h.endByReboot(targetRef(lost, 0), model.Lost) }},
+		{"the timeout", func(h *harness, _ *model.Launch) { h.now += 2 * time.Hour.Milliseconds() }},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newReportingHarness(t, func(j *saltpeter.Job) {
+			h := newReportingHarness(t, func(j *model.Job) {
 				j.NumberOfTargets = 1
 				j.Timeout = time.Hour
 			})
@@ -541,9 +541,9 @@ func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 			h.endTargets(lost, asLost)
 			h.now += 1000
 
-			manual := &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "x"}}
-			mustReject(t, h.apply(manual), saltpeter.CodeConflict)
-			if result := h.claim("j", h.now/1000); result.Skip != saltpeter.SkipOverlap {
+			manual := &StartRun{Request: model.StartRequest{Job: "j", Key: "x"}}
+			mustReject(t, h.apply(manual), model.CodeConflict)
+			if result := h.claim("j", h.now/1000); result.Skip != model.SkipOverlap {
 				t.Fatalf("claim = %+v, want it skipped", result)
 			}
 			h.assertReports("failed m1", "blocked m1")
@@ -582,7 +582,7 @@ func TestUpgradeKeepsMarkUntilAnotherSaltStateFails(t *testing.T) {
 			h := newHarnessWithRules(t, &Rules5{})
 			j := notifyingJob("j", 0, "ops")
 			j.Function = "state.apply"
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 			h.failWithOutput(ntp)
 			mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
 			if test.viaRules6 {
@@ -601,7 +601,7 @@ func TestUpgradeKeepsMarkUntilAnotherSaltStateFails(t *testing.T) {
 }
 
 func TestEachFailedSaltStateIsAProblem(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.Function = "state.apply" })
+	h := newReportingHarness(t, func(j *model.Job) { j.Function = "state.apply" })
 
 	h.failWithOutput("failed service.running ntp: at 10:00\n")
 	h.failWithOutput("changed file.managed motd\nfailed service.run", "ning ntp: at 11:00\n")
@@ -626,7 +626,7 @@ func TestRestoreKeepsProblemsAndMarksOfTheCluster(t *testing.T) {
 	h.assertReports("failed m1", "failed m2")
 
 	mustAccept(t, h.restore("r", parts))
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeAll}))
 	h.runOn("m1", 0)
 
 	h.assertReports()
@@ -668,7 +668,7 @@ func TestUpgradeRepeatsNoAlertAndKeepsRetry(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules5{})
 	j := notifyingJob("j", 0, "ops")
 	withOneRetry(j)
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+	h.configure(model.DefaultSettings(), dependentJob("b"), j)
 	mustAccept(t, h.apply(&Kill{Run: h.runEverywhere(1, 0).Run}))
 	waiting := h.runEverywhere(1, 1)
 	h.runOn("m2", 0)
@@ -688,13 +688,13 @@ func TestUpgradeRepeatsNoAlertAndKeepsRetry(t *testing.T) {
 
 func TestUpgradeTriggersNothingForStartThatIsOver(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules5{})
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), testJob("j"))
 	h.runEverywhere(1, 0)
 	h.runOn("m2", 1)
 	h.runOn("m1", 0)
 
 	mustAccept(t, h.apply(NewestRules()))
-	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
+	h.configure(model.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
 
 	h.assertStartsAfterSuccess(0)
 }
@@ -715,7 +715,7 @@ func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.NumberOfTargets = 1
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	h.requestGrant(h.launchManually("j", nil, "m1"), 0, 1)
 	skipStarts := func() {
 		for range minBlockedStarts {
@@ -730,17 +730,17 @@ func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
 	h.runOn("m2", 0)
 	h.assertReports()
 
-	h.configure(saltpeter.DefaultSettings())
+	h.configure(model.DefaultSettings())
 	h.assertReports("over")
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	skipStarts()
 	h.assertReports("blocked m1")
 }
 
 func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
-		j.Retry = saltpeter.Retry{Times: 2, Delay: time.Minute}
-		j.Unreachable = saltpeter.FullShare
+	h := newReportingHarness(t, func(j *model.Job) {
+		j.Retry = model.Retry{Times: 2, Delay: time.Minute}
+		j.Unreachable = model.FullShare
 	})
 	first := h.runEverywhere(0, 1)
 	h.now += 60_000
@@ -748,7 +748,7 @@ func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
 
 	h.endTargets(retry, asUnreachable)
 
-	if r, _ := h.store.state.runs.Get(retry.Run); r.State != saltpeter.RunFailed {
+	if r, _ := h.store.state.runs.Get(retry.Run); r.State != model.RunFailed {
 		t.Fatalf("the retry is %s, want failed", r.State)
 	}
 	h.now += 120_000
@@ -758,9 +758,9 @@ func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
 }
 
 func TestRetryThatMissedFailedMachineStaysFailedAfterLateResult(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Unreachable = saltpeter.FullShare
+		j.Unreachable = model.FullShare
 	})
 	first := h.runEverywhere(asLost, 1)
 	h.now += 60_000
@@ -775,7 +775,7 @@ func TestRetryThatMissedFailedMachineStaysFailedAfterLateResult(t *testing.T) {
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
 
 	const want = "1 of 2 machines ok; 100% needed, after a retry"
-	if r, _ := h.store.state.runs.Get(retry.Run); r.State != saltpeter.RunFailed || r.Text != want {
+	if r, _ := h.store.state.runs.Get(retry.Run); r.State != model.RunFailed || r.Text != want {
 		t.Fatalf("the retry is %s (%s), want failed (%s)", r.State, r.Text, want)
 	}
 }
@@ -797,7 +797,7 @@ func TestCanceledRetryKeepsEarlierResult(t *testing.T) {
 }
 
 func TestRunThatCompletesTwoStartsTriggersOnce(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) { j.Overlap = saltpeter.OverlapMachine })
+	h := newReportingHarness(t, func(j *model.Job) { j.Overlap = model.OverlapMachine })
 	h.runEverywhere(0, 1)
 	slow := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(slow, 0)
@@ -814,28 +814,28 @@ func TestRunThatWaitsForNodesDoesNotHang(t *testing.T) {
 	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.NumberOfTargets = 1
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	launch := h.launchManually("j", nil, "m1")
 	h.requestGrant(launch, 0, 1)
 	status, _ := h.store.View().Job("j")
-	claimStarts := func(claim saltpeter.Claim) (last saltpeter.SkipReason) {
+	claimStarts := func(claim model.Claim) (last model.SkipReason) {
 		claim.Job = "j"
 		claim.Digest = status.Digest
 		for range minBlockedStarts {
 			h.now += time.Minute.Milliseconds()
 			claim.Tick = h.now / 1000
-			last = h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{claim}}).(ClaimRunsResult).Results[0].Skip
+			last = h.applyAsLeader(&ClaimRuns{Claims: []model.Claim{claim}}).(ClaimRunsResult).Results[0].Skip
 		}
 		h.openHangs()
 		return last
 	}
 
-	claimStarts(saltpeter.Claim{DelayedRun: launch.Run})
-	if got := claimStarts(saltpeter.Claim{Skip: saltpeter.SkipOverload}); got != saltpeter.SkipOverload {
+	claimStarts(model.Claim{DelayedRun: launch.Run})
+	if got := claimStarts(model.Claim{Skip: model.SkipOverload}); got != model.SkipOverload {
 		t.Errorf("the recorded reason is %s, want overload", got)
 	}
 	h.assertReports()
 
-	claimStarts(saltpeter.Claim{DelayedRun: launch.Run + 1})
+	claimStarts(model.Claim{DelayedRun: launch.Run + 1})
 	h.assertReports("blocked m1")
 }

@@ -167,7 +167,7 @@ func (p *purityChecker) checkAssignment(lhs ast.Expr) {
 	}
 }
 
-// shallowImporter is a minimal types.Importer. It loads the root package from source, and the packages in stubSources
+// shallowImporter is a minimal types.Importer. It loads package model from source, and the packages in stubSources
 // from their stubs. All other packages are empty.
 type shallowImporter struct {
 	fset *token.FileSet
@@ -180,8 +180,8 @@ func (s *shallowImporter) Import(path string) (*types.Package, error) {
 	}
 	pkg, err := types.NewPackage(path, filepath.Base(path)), error(nil)
 	switch {
-	case path == "github.com/syscollective/saltpeter":
-		pkg, err = s.importRoot(path)
+	case path == "github.com/syscollective/saltpeter/internal/model":
+		pkg, err = s.importModel(path)
 	case stubSources[path] != "":
 		pkg, err = s.importStub(path)
 	}
@@ -201,7 +201,7 @@ var stubSources = map[string]string{
 		func DeleteFunc[S ~[]E, E any](s S, del func(E) bool) S`,
 	"cmp": `package cmp
 		type Ordered interface{ comparable }`,
-	"github.com/syscollective/saltpeter/internal/entry": `package entry
+	"github.com/syscollective/saltpeter/internal/storage/entry": `package entry
 		func SplitCommands(data []byte) ([][]byte, error)`,
 }
 
@@ -218,8 +218,8 @@ func (s *shallowImporter) importStub(path string) (*types.Package, error) {
 	return pkg, nil
 }
 
-func (s *shallowImporter) importRoot(path string) (*types.Package, error) {
-	names, err := filepath.Glob("../*.go")
+func (s *shallowImporter) importModel(path string) (*types.Package, error) {
+	names, err := filepath.Glob("../internal/model/*.go")
 	if err != nil {
 		return nil, err
 	}
@@ -237,7 +237,7 @@ func (s *shallowImporter) importRoot(path string) (*types.Package, error) {
 	conf := types.Config{Importer: s, Error: func(error) {}}
 	pkg, err := conf.Check(path, s.fset, files, nil)
 	if pkg == nil {
-		return nil, errors.Join(errors.New("check root package"), err)
+		return nil, errors.Join(errors.New("check package model"), err)
 	}
 	return pkg, nil
 }

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/jobparams"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jobparams"
 )
 
 // Normally a start is skipped while an earlier run of the job is active. With "overlap: wait" or "overlap: replace"
@@ -19,13 +19,13 @@ import (
 
 // canQueueBehind reports whether a new run of j may wait for the blocker instead of being skipped. The job must be
 // configured to queue, and must not have a queued run already. Nothing waits for a lost machine.
-func (s *state) canQueueBehind(blocker overlapBlocker, j *job, def *saltpeter.Job) bool {
+func (s *state) canQueueBehind(blocker overlapBlocker, j *job, def *model.Job) bool {
 	if def.Queue == "" || def.AllowOverlap || blocker.isLost {
 		return false
 	}
 	hasQueuedRun := false
 	s.eachActiveRun(j.Name, func(r *run) bool {
-		hasQueuedRun = r.State == saltpeter.RunClaimed && s.blockingRun(r) != nil
+		hasQueuedRun = r.State == model.RunClaimed && s.blockingRun(r) != nil
 		return !hasQueuedRun
 	})
 	return !hasQueuedRun
@@ -66,7 +66,7 @@ func (s *state) mustWaitFor(r, earlier *run) bool {
 // mayWaitInQueue reports whether the run r can be queued behind an earlier run of the same job. It returns false if r
 // has already started.
 func (s *state) mayWaitInQueue(r *run) bool {
-	if r.State != saltpeter.RunClaimed || s.definitionOfRun(r).Queue == "" {
+	if r.State != model.RunClaimed || s.definitionOfRun(r).Queue == "" {
 		return false
 	}
 	// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there. In
@@ -128,7 +128,7 @@ func (a *applier) wakeQueuedRuns(r *run) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
 	}
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num > r.Num && other.State == saltpeter.RunClaimed {
+		if other.Num > r.Num && other.State == model.RunClaimed {
 			a.markRunChanged(other.Num)
 		}
 		return true
@@ -154,8 +154,8 @@ func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 		return false
 	}
 	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
-		a.s.setRunEndReason(r, saltpeter.ReasonJobChanged, reason)
-		a.finishRun(r, saltpeter.RunLaunchFailed)
+		a.s.setRunEndReason(r, model.ReasonJobChanged, reason)
+		a.finishRun(r, model.RunLaunchFailed)
 		return false
 	}
 
@@ -193,7 +193,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	if reason := s.describeObstacles(s.findObstacles(j, r.Cause, activeAt(a.env.Millis))); reason != "" {
 		return reason
 	}
-	if r.Cause == saltpeter.CauseCatchUp && !s.isCatchUpRunStillNeeded(r) {
+	if r.Cause == model.CauseCatchUp && !s.isCatchUpRunStillNeeded(r) {
 		return "catching up has ended"
 	}
 	if r.retryNumber() == 0 {
@@ -207,7 +207,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 
 // Held returns the earlier run that is blocking a queued run, or nil if there is none. num is the number of the queued
 // run.
-func (v *View) Held(num uint64) *saltpeter.Run {
+func (v *View) Held(num uint64) *model.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil

@@ -5,44 +5,44 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newHarnessWithQueuedRun returns a harness in which job "j" is running on machine a, and a second run is queued behind
 // it. queue is the job's Queue setting.
-func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *saltpeter.Launch, second uint64) {
+func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *model.Launch, second uint64) {
 	h = newHarness(t)
 	j := testJob("j")
 	j.Queue = queue
 	j.Notify = []string{"ops"}
-	j.Retry = saltpeter.Retry{Times: 1}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Retry = model.Retry{Times: 1}
+	h.configure(model.DefaultSettings(), j)
 	_, launch = h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.now += 1000
 	res := h.claim("j", t0+2)
-	if queue == saltpeter.QueueReplace { // a run replaces others once it knows its machines
+	if queue == model.QueueReplace { // a run replaces others once it knows its machines
 		h.resolveTo(res.Run, "a")
 	}
-	if r := h.run(res.Run); r.State != saltpeter.RunClaimed || r.Tick != t0+2 || h.store.View().Held(r.Num) == nil {
+	if r := h.run(res.Run); r.State != model.RunClaimed || r.Tick != t0+2 || h.store.View().Held(r.Num) == nil {
 		t.Fatalf("run = %+v, want it claimed for t0+2 and held", r)
 	}
 	return h, launch, res.Run
 }
 
 func TestQueueHoldsOneRun(t *testing.T) {
-	h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueWait)
+	h, launch, second := newHarnessWithQueuedRun(t, model.QueueWait)
 	h.now += 1000
-	if third := h.claim("j", t0+3); third.Skip != saltpeter.SkipOverlap {
+	if third := h.claim("j", t0+3); third.Skip != model.SkipOverlap {
 		t.Fatalf("third claim = %+v, want SkipOverlap", third)
 	}
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
 	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}),
-		saltpeter.CodeConflict)
+		model.CodeConflict)
 
 	changed := testJob("j")
-	changed.Queue, changed.Command = saltpeter.QueueWait, "another"
-	h.configure(saltpeter.DefaultSettings(), changed)
+	changed.Queue, changed.Command = model.QueueWait, "another"
+	h.configure(model.DefaultSettings(), changed)
 	h.endTargets(launch, 0)
 	r := h.run(second)
 	if def, _ := h.store.View().Definition(r.Digest); h.store.View().Held(second) != nil || r.Tick != t0+2 ||
@@ -56,14 +56,14 @@ func TestQueueHoldsOneRun(t *testing.T) {
 func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 	for name, blockJob := range map[string]func(h *harness){
 		"maintenance": func(h *harness) {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", FromMillis: h.now}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", FromMillis: h.now}})
 		},
-		"deleted": func(h *harness) { h.configure(saltpeter.DefaultSettings(), testJob("other")) },
+		"deleted": func(h *harness) { h.configure(model.DefaultSettings(), testJob("other")) },
 	} {
-		h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueWait)
+		h, launch, second := newHarnessWithQueuedRun(t, model.QueueWait)
 		blockJob(h)
 		h.endTargets(launch, 0)
-		if r := h.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" ||
+		if r := h.run(second); r.State != model.RunNoTargets || r.Text == "" ||
 			h.store.state.mutableJob("j").FailureStreak != 0 {
 			t.Errorf("%s: run is %s with %q, streak %d; want no-targets with a reason and streak 0",
 				name, r.State, r.Text, h.store.state.mutableJob("j").FailureStreak)
@@ -74,21 +74,21 @@ func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 // A replaced run is killed and counts as a failure, so that users notice a job that never finishes. The new run waits
 // until the old one has ended.
 func TestQueueReplaceKillsPreviousRun(t *testing.T) {
-	h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueReplace)
+	h, launch, second := newHarnessWithQueuedRun(t, model.QueueReplace)
 	first := h.run(launch.Run)
 	if !strings.Contains(first.KilledBy, h.run(second).ID) || first.State.Final() ||
 		h.store.View().Held(second) == nil {
 		t.Fatalf("first run = %+v, want it being killed by the second, which is held", first)
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{
-		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	h.report(targetRef(launch, 0), 1, model.Update{
+		Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill,
 	})
-	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutableJob("j").FailureStreak != 1 ||
+	if got := h.run(launch.Run); got.State != model.RunKilled || h.store.state.mutableJob("j").FailureStreak != 1 ||
 		(got.Attempt != nil && got.Attempt.RetryMillis != 0) {
 		t.Errorf("run is %s, streak %d, attempt %+v; want killed, 1 and no retry",
 			got.State, h.store.state.mutableJob("j").FailureStreak, got.Attempt)
 	}
-	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
+	if h.store.View().Held(second) != nil || h.run(second).State != model.RunClaimed {
 		t.Error("the second run is still held or no longer claimed")
 	}
 }
@@ -97,8 +97,8 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 func TestNoRetryAfterStartWithin(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.StartWithin, j.Retry = time.Minute, saltpeter.Retry{Times: 5, Delay: 50 * time.Second}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.StartWithin, j.Retry = time.Minute, model.Retry{Times: 5, Delay: 50 * time.Second}
+	h.configure(model.DefaultSettings(), j)
 
 	_, launch := h.launchRun("j", t0+1, "a")
 	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 ||
@@ -119,7 +119,7 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 		t.Fatal("the retry run was not found")
 	}
 
-	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: saltpeter.RunLaunchFailed, Text: "x"}))
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: model.RunLaunchFailed, Text: "x"}))
 	if got := h.run(retry.Num).Attempt; got.RetryMillis != 0 || !strings.Contains(got.Dropped, "start_within") {
 		t.Errorf("attempt = %+v, want the retry dropped because of start_within", got)
 	}
@@ -133,9 +133,9 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	b := testJob("b")
 	both := testJob("both")
 	ticket := testJob("ticket")
-	a.Retry = saltpeter.Retry{Times: 1}
+	a.Retry = model.Retry{Times: 1}
 	both.AfterAll, ticket.AfterFailure = []string{"a", "b"}, "a"
-	h.configure(saltpeter.DefaultSettings(), a, b, both, ticket)
+	h.configure(model.DefaultSettings(), a, b, both, ticket)
 
 	tick := int64(t0)
 	run := func(job string, code int) uint64 {
@@ -148,7 +148,7 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	}
 
 	countRuns := func(job string) (n int) {
-		h.store.View().RunsOfJob(job, 0, func(*saltpeter.Run) bool { n++; return true })
+		h.store.View().RunsOfJob(job, 0, func(*model.Run) bool { n++; return true })
 		return n
 	}
 
@@ -165,8 +165,8 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 		}
 
 		// End the job's own runs, so that they don't block its next start.
-		h.store.View().RunsOfJob("both", 0, func(r *saltpeter.Run) bool {
-			h.applyAsLeader(&EndRun{Run: r.Num, State: saltpeter.RunNoTargets})
+		h.store.View().RunsOfJob("both", 0, func(r *model.Run) bool {
+			h.applyAsLeader(&EndRun{Run: r.Num, State: model.RunNoTargets})
 			return true
 		})
 	}
@@ -179,12 +179,12 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	h.now = h.run(failed).Attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}})
 	retry, _ := h.store.View().RunByID(h.run(failed).Attempt.Next)
-	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: saltpeter.RunLaunchFailed, Text: "x"}))
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: model.RunLaunchFailed, Text: "x"}))
 	if countRuns("ticket") != 1 {
 		t.Errorf("after the last attempt: ticket started %d times, want 1", countRuns("ticket"))
 	}
-	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
-		if r.Parent != retry.ID || r.Cause != saltpeter.CauseAfter {
+	h.store.View().RunsOfJob("ticket", 0, func(r *model.Run) bool {
+		if r.Parent != retry.ID || r.Cause != model.CauseAfter {
 			t.Errorf("run = %+v, want CauseAfter and the retry as its parent", r)
 		}
 		return true
@@ -196,19 +196,19 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	h := newHarness(t)
 	a, ticket := testJob("a"), testJob("ticket")
 	ticket.AfterFailure = "a"
-	h.configure(saltpeter.DefaultSettings(), a, ticket)
+	h.configure(model.DefaultSettings(), a, ticket)
 
 	h.now += 100_000
 	status, _ := h.store.View().Job("a")
 	h.applyAsLeader(&ClaimRuns{
-		Claims: []saltpeter.Claim{
-			{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: saltpeter.SkipMissed},
+		Claims: []model.Claim{
+			{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: model.SkipMissed},
 		},
 	})
 	n := 0
-	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
+	h.store.View().RunsOfJob("ticket", 0, func(r *model.Run) bool {
 		n++
-		if r.Cause != saltpeter.CauseAfter || r.Parent != "" {
+		if r.Cause != model.CauseAfter || r.Parent != "" {
 			t.Errorf("run = %+v, want CauseAfter and no parent", r)
 		}
 		return true
@@ -221,15 +221,15 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 // A user may start a paused job. That still holds when such a run has to wait for an earlier run or for a resource.
 func TestQueuedManualRunIgnoresPause(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
 	j := testJob("j")
-	j.Queue, j.Uses = saltpeter.QueueWait, []string{"db"}
+	j.Queue, j.Uses = model.QueueWait, []string{"db"}
 	h.configure(settings, j)
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, FromMillis: h.now}})
-	second := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true, FromMillis: h.now}})
+	second := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
 	h.endTargets(launch, 0)
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	if launch := h.applyAsLeader(&LaunchBatch{Run: second}).(BatchLaunched).Launch; launch == nil {
@@ -241,16 +241,16 @@ func TestQueuedManualRunIgnoresPause(t *testing.T) {
 func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Queue, j.Retry = saltpeter.QueueReplace, saltpeter.Retry{Times: 1}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Queue, j.Retry = model.QueueReplace, model.Retry{Times: 1}
+	h.configure(model.DefaultSettings(), j)
 
 	start := func(key string, machines ...string) uint64 {
 		return h.apply(&StartRun{
-			Request: saltpeter.StartRequest{Job: "j", Key: key, Machines: machines},
+			Request: model.StartRequest{Job: "j", Key: key, Machines: machines},
 		}).(RunStarted).Run
 	}
 
-	launchAndGrant := func(run uint64, machines ...string) *saltpeter.Launch {
+	launchAndGrant := func(run uint64, machines ...string) *model.Launch {
 		t.Helper()
 		mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: machines}))
 		launch := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
@@ -277,8 +277,8 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 		t.Error("a start on all machines did not replace both partial runs")
 	}
 
-	h.report(targetRef(other, 0), 1, saltpeter.Update{
-		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	h.report(targetRef(other, 0), 1, model.Update{
+		Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill,
 	})
 	if h.store.View().Held(all) == nil {
 		t.Error("the start does not wait for the second replaced run")

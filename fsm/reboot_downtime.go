@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Other jobs treat a machine as off from the grant of its reboot until it has booted. Their new problems there are held
@@ -53,10 +53,10 @@ func (a *applier) beginDowntime(r *run, machine string) {
 	began := &downtime{Machine: machine, Job: r.Job, RunID: r.ID, SinceMillis: a.env.Millis}
 	s.Downtimes = slices.Insert(s.Downtimes, k, began)
 
-	var launched []saltpeter.TargetRef
+	var launched []model.TargetRef
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		other, _ := s.runs.Get(num)
-		if i, ok := other.findMachine(machine); ok && other.targetAt(i).State == saltpeter.Launched {
+		if i, ok := other.findMachine(machine); ok && other.targetAt(i).State == model.Launched {
 			launched = append(launched, other.targetRef(i))
 		}
 		return true
@@ -90,7 +90,7 @@ func (s *state) describeDowntime(machine string) string {
 
 // explainInterruption names the reboot in the result of a command that has failed during it.
 func (s *state) explainInterruption(machine string, result *targetResult) {
-	if result.state != saltpeter.Failed || result.text != "" || !s.namesInterruptingReboot() {
+	if result.state != model.Failed || result.text != "" || !s.namesInterruptingReboot() {
 		return
 	}
 	if text := s.describeDowntime(machine); text != "" {
@@ -100,7 +100,7 @@ func (s *state) explainInterruption(machine string, result *targetResult) {
 
 // describePendingShutdown says why the wrapper's machine is about to go down although no run waits for it, or returns
 // "".
-func (s *state) describePendingShutdown(wrapper *saltpeter.WrapperInfo, nowMillis int64) string {
+func (s *state) describePendingShutdown(wrapper *model.WrapperInfo, nowMillis int64) string {
 	k, found := s.findDowntime(wrapper.Machine, func(d *downtime) bool {
 		return d.EndingBoot != "" && d.EndingBoot == wrapper.BootID+wrapper.InitStart && !d.hasExpired(nowMillis)
 	})
@@ -114,7 +114,7 @@ func (s *state) describePendingShutdown(wrapper *saltpeter.WrapperInfo, nowMilli
 // command is still tried, because it may be meant to find out why the machine doesn't go down.
 func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 	text := a.s.describeDowntime(r.targetAt(i).machineName())
-	if text == "" || r.Cause == saltpeter.CauseExec {
+	if text == "" || r.Cause == model.CauseExec {
 		return false
 	}
 	a.endTargetAsDown(r, i, text)
@@ -125,7 +125,7 @@ func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 func (a *applier) endTargetAsDown(r *run, i uint32, text string) {
 	r.AllSelected = false
 	r.DownAtStart++ // so it doesn't count toward stop_after_failures
-	a.endTarget(r, i, targetResult{state: saltpeter.Unreachable, text: text})
+	a.endTarget(r, i, targetResult{state: model.Unreachable, text: text})
 }
 
 // isCoveredByReboot reports whether another job's reboot holds back the problem. It never does for a run that reboots

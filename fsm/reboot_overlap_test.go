@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newPartialRollout returns a harness in which the job "patch", which reboots, is running only on m1.
@@ -13,7 +13,7 @@ func newPartialRollout(t *testing.T, queue string) (h *harness, run uint64) {
 	patch.Reboot = new(fullReboot)
 	patch.Batch.Size = 1
 	patch.Queue = queue
-	h.configure(saltpeter.DefaultSettings(), patch)
+	h.configure(model.DefaultSettings(), patch)
 	return h, h.launchManually("patch", []string{"m1"}).Run
 }
 
@@ -29,17 +29,17 @@ func TestRebootingRunBlocksStartsOnOtherMachines(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h, _ := newPartialRollout(t, "")
 
-			got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "patch", Key: "next", Machines: tt.machines}})
+			got := h.apply(&StartRun{Request: model.StartRequest{Job: "patch", Key: "next", Machines: tt.machines}})
 
-			mustReject(t, got, saltpeter.CodeConflict)
+			mustReject(t, got, model.CodeConflict)
 		})
 	}
 }
 
 func TestQueuedRunWaitsForRebootOnOtherMachine(t *testing.T) {
-	h, first := newPartialRollout(t, saltpeter.QueueWait)
+	h, first := newPartialRollout(t, model.QueueWait)
 
-	request := saltpeter.StartRequest{Job: "patch", Key: "next", Machines: []string{"m2"}}
+	request := model.StartRequest{Job: "patch", Key: "next", Machines: []string{"m2"}}
 	queued := h.apply(&StartRun{Request: request}).(RunStarted).Run
 
 	if h.store.View().Held(queued) == nil {

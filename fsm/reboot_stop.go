@@ -1,12 +1,12 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Maintenance of its job stops a run with "reboot", which is called a rollout. Whatever has a grant finishes, but no
 // further command or reboot gets one. The run then fails, so that a rerun on the failed machines continues it.
 
 // findStoppingWindow returns the maintenance that covers r's job. It returns nil unless r is a rollout.
-func (s *state) findStoppingWindow(r *run, nowMillis int64) *saltpeter.Window {
+func (s *state) findStoppingWindow(r *run, nowMillis int64) *model.Window {
 	if s.definitionOfRun(r).Reboot == nil || !s.stopsRolloutsForMaintenance() {
 		return nil
 	}
@@ -15,8 +15,8 @@ func (s *state) findStoppingWindow(r *run, nowMillis int64) *saltpeter.Window {
 }
 
 // stopRollout cancels r's further batches because of w. It returns the reason in words.
-func (a *applier) stopRollout(r *run, w *saltpeter.Window) string {
-	r.EndReason = saltpeter.ReasonRolloutStopped
+func (a *applier) stopRollout(r *run, w *model.Window) string {
+	r.EndReason = model.ReasonRolloutStopped
 	r.Text = "stopped for the " + describeWindow(w)
 	a.cancelTargetsNotLaunched(r, r.Text)
 	return r.Text
@@ -24,12 +24,12 @@ func (a *applier) stopRollout(r *run, w *saltpeter.Window) string {
 
 // failedOnlyByStop reports whether maintenance has stopped r, and nothing else has failed.
 func (r *run) failedOnlyByStop() bool {
-	if r.EndReason != saltpeter.ReasonRolloutStopped {
+	if r.EndReason != model.ReasonRolloutStopped {
 		return false
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		wasStopped := t.endReason() == saltpeter.ReasonCanceled || t.endReason() == saltpeter.ReasonRolloutStopped
+		wasStopped := t.endReason() == model.ReasonCanceled || t.endReason() == model.ReasonRolloutStopped
 		if t.isFailure() && !wasStopped {
 			return false
 		}
@@ -44,8 +44,8 @@ func (a *applier) uncoverFailedTurn(p *problem, r *run, m *machineResult) {
 	if w == nil || m.Machine == noMachine || m.Ref.Run != r.Num {
 		return
 	}
-	hasFailed := (m.State == saltpeter.Failed || m.State == saltpeter.TimedOut || m.State == saltpeter.Lost) &&
-		r.targetAt(m.Ref.Target).endReason() != saltpeter.ReasonRolloutStopped
+	hasFailed := (m.State == model.Failed || m.State == model.TimedOut || m.State == model.Lost) &&
+		r.targetAt(m.Ref.Target).endReason() != model.ReasonRolloutStopped
 	if hasFailed && a.s.windows.activeForMachine(m.Machine, a.env.Millis) == nil {
 		p.Millis = min(p.Millis, w.FromMillis-1)
 	}
@@ -53,14 +53,14 @@ func (a *applier) uncoverFailedTurn(p *problem, r *run, m *machineResult) {
 
 // skipFollowerOfRollout records that w keeps j from starting after r. As r has succeeded, only a problem of j can show
 // that the chain is unfinished. It is reported when w ends, unless j would not have started anyway.
-func (a *applier) skipFollowerOfRollout(j *job, r *run, w *saltpeter.Window) {
+func (a *applier) skipFollowerOfRollout(j *job, r *run, w *model.Window) {
 	skip := newSkipForWindow(w)
 	skip.Detail += "; due after " + r.ID
 	skip.First = a.env.Tick()
 	a.recordUnscheduledSkip(j, skip, skip.First)
 
-	isActivePause := func(w *saltpeter.Window) bool { return w.Pause && isWindowActive(w, a.env.Millis) }
-	if o := a.s.findObstacles(j, saltpeter.CauseAfter, isActivePause); o.window != nil || o.shadow {
+	isActivePause := func(w *model.Window) bool { return w.Pause && isWindowActive(w, a.env.Millis) }
+	if o := a.s.findObstacles(j, model.CauseAfter, isActivePause); o.window != nil || o.shadow {
 		return
 	}
 	a.openMissedProblem(j, &skip, 1)

@@ -3,21 +3,21 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const stopMillis = 3600_000
 
 func (h *rebootHarness) maintainJob() {
-	window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "patch", UntilMillis: h.now + stopMillis}
+	window := model.Window{Scope: model.ScopeJob, Name: "patch", UntilMillis: h.now + stopMillis}
 	mustAccept(h.t, h.apply(&SetWindow{Window: window}))
 }
 
-func (h *rebootHarness) launchSecondBatch() *saltpeter.Launch {
+func (h *rebootHarness) launchSecondBatch() *model.Launch {
 	return h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1}).(BatchLaunched).Launch
 }
 
-func followAnyOutcome(j *saltpeter.Job) {
+func followAnyOutcome(j *model.Job) {
 	j.After = "patch"
 	j.AfterFailure = "patch"
 }
@@ -30,7 +30,7 @@ func TestMaintenanceStopsRolloutGently(t *testing.T) {
 		"before the command": {func(h *rebootHarness) {
 			h.maintainJob()
 			h.ask(false)
-			h.assertResult(saltpeter.NotStarted, "maintenance")
+			h.assertResult(model.NotStarted, "maintenance")
 		}, "failed m1 m2"},
 		"during the command": {func(h *rebootHarness) {
 			h.ask(true)
@@ -38,14 +38,14 @@ func TestMaintenanceStopsRolloutGently(t *testing.T) {
 			h.exit(0)
 			h.runSteps(0)
 			h.ask(false)
-			h.assertResult(saltpeter.Failed, "was not rebooted: stopped for the maintenance")
+			h.assertResult(model.Failed, "was not rebooted: stopped for the maintenance")
 		}, "failed m1 m2"},
 		"during the boot": {func(h *rebootHarness) {
 			h.runSteps(0, 0, 0)
 			h.maintainJob()
 			h.bootID = "second"
 			h.runSteps(1, 0)
-			h.assertResult(saltpeter.OK, "rebooted")
+			h.assertResult(model.OK, "rebooted")
 		}, "failed m2"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestRolloutThatEndsUnderMaintenanceReleasesNoJob(t *testing.T) {
 		h.ref = targetRef(h.launch, 0)
 		h.runSteps(0, 1)
 		if isFollowerPaused {
-			pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, UntilMillis: h.now + 60_000}
+			pause := model.Window{Scope: model.ScopeJob, Name: "j", Pause: true, UntilMillis: h.now + 60_000}
 			mustAccept(t, h.apply(&SetWindow{Window: pause}))
 		}
 
@@ -80,7 +80,7 @@ func TestRolloutThatEndsUnderMaintenanceReleasesNoJob(t *testing.T) {
 		h.runSteps(0)
 
 		next := h.jobStatus("j")
-		if h.run(h.ref.Run).State != saltpeter.RunOK || next.LastRun != nil || next.Skipped != 1 {
+		if h.run(h.ref.Run).State != model.RunOK || next.LastRun != nil || next.Skipped != 1 {
 			t.Errorf("the follower has the run %+v and %d skips, want only a skip", next.LastRun, next.Skipped)
 		}
 		h.reportProblems(ReportPace{})
@@ -96,7 +96,7 @@ func TestMaintenanceDoesNotHideMachineThatStaysDown(t *testing.T) {
 	h.runSteps(0, 0, 0)
 	h.maintainJob()
 
-	h.infer(saltpeter.Failed, saltpeter.StepBoot)
+	h.infer(model.Failed, model.StepBoot)
 	h.launchSecondBatch()
 
 	h.assertReports("failed m1")
@@ -107,7 +107,7 @@ func TestMaintenanceDoesNotHideMachineThatStaysDown(t *testing.T) {
 
 func TestPauseDoesNotStopRollout(t *testing.T) {
 	h := newRebootHarness(t, fullReboot, nil)
-	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "patch", Pause: true}}))
+	mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "patch", Pause: true}}))
 
 	h.runSteps(0, 1, 0)
 
@@ -120,12 +120,12 @@ func TestMachineThatFellSilentBeforeItsRebootHoldsBackLaterRuns(t *testing.T) {
 	for _, limit := range []int{0, 1} {
 		h := newRebootHarness(t, fullReboot, nil)
 		h.runSteps(0)
-		h.infer(saltpeter.Failed, saltpeter.StepIf)
+		h.infer(model.Failed, model.StepIf)
 		h.launchSecondBatch()
 		patch := *h.jobStatus("patch").Job
 		patch.NumberOfTargets = limit
 		patch.Retry.Times = 0
-		h.configure(saltpeter.DefaultSettings(), &patch)
+		h.configure(model.DefaultSettings(), &patch)
 
 		whileDown, afterwards := h.startAgain(1), h.startAgain()
 
@@ -144,5 +144,5 @@ func TestInterruptedCommandNamesTheReboot(t *testing.T) {
 	h.runSteps(0, 0, 0)
 	other.exit(143)
 
-	other.assertResult(saltpeter.Failed, "was being rebooted by patch")
+	other.assertResult(model.Failed, "was being rebooted by patch")
 }

@@ -6,21 +6,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // rebootHarness runs the job "patch" on m1 and then m2. Its wrappers are on m1. The job "j" doesn't reboot.
 type rebootHarness struct {
 	*harness
-	launch            *saltpeter.Launch
-	ref               saltpeter.TargetRef
+	launch            *model.Launch
+	ref               model.TargetRef
 	nonce             byte // of the newest wrapper
 	bootID, initStart string
 }
 
-var fullReboot = saltpeter.Reboot{If: "needed", Command: "go down", Check: "healthy", Timeout: time.Hour}
+var fullReboot = model.Reboot{If: "needed", Command: "go down", Check: "healthy", Timeout: time.Hour}
 
-func newRebootHarness(t *testing.T, reboot saltpeter.Reboot, editOther func(*saltpeter.Job)) *rebootHarness {
+func newRebootHarness(t *testing.T, reboot model.Reboot, editOther func(*model.Job)) *rebootHarness {
 	h := &rebootHarness{harness: newHarness(t), bootID: "first", initStart: "1"}
 	patch, other := notifyingJob("patch", 0, "ops"), notifyingJob("j", 0, "ops")
 	patch.Reboot = &reboot
@@ -30,7 +30,7 @@ func newRebootHarness(t *testing.T, reboot saltpeter.Reboot, editOther func(*sal
 	if editOther != nil {
 		editOther(other)
 	}
-	h.configure(saltpeter.DefaultSettings(), other, patch)
+	h.configure(model.DefaultSettings(), other, patch)
 	h.launch = h.launchManually("patch", nil, "m1", "m2")
 	h.ref = targetRef(h.launch, 0)
 	return h
@@ -67,9 +67,9 @@ func (h *rebootHarness) ask(wantGrant bool) {
 // exit lets the newest wrapper report one byte of output, and an exit code.
 func (h *rebootHarness) exit(code int) {
 	h.t.Helper()
-	updates := []saltpeter.Update{outputUpdate(1, "x"), resultUpdate(2, code)}
-	report := saltpeter.Report{Ref: h.ref, Nonce: saltpeter.Nonce{h.nonce}, Updates: updates}
-	if got := h.applyTwice(&Report{Reports: []saltpeter.Report{report}}).(ReportResult); !got.Answers[0].Done {
+	updates := []model.Update{outputUpdate(1, "x"), resultUpdate(2, code)}
+	report := model.Report{Ref: h.ref, Nonce: model.Nonce{h.nonce}, Updates: updates}
+	if got := h.applyTwice(&Report{Reports: []model.Report{report}}).(ReportResult); !got.Answers[0].Done {
 		h.t.Fatalf("answer = %+v, want done", got)
 	}
 }
@@ -83,12 +83,12 @@ func (h *rebootHarness) runSteps(codes ...int) {
 	}
 }
 
-func (h *rebootHarness) infer(state saltpeter.TargetState, step saltpeter.RebootStep) {
-	end := saltpeter.TargetEnd{From: h.target(h.ref).State, State: state, Step: step, Text: "inferred"}
-	h.applyTwice(&EndTargets{Run: h.ref.Run, Ends: []saltpeter.TargetEnd{end}})
+func (h *rebootHarness) infer(state model.TargetState, step model.RebootStep) {
+	end := model.TargetEnd{From: h.target(h.ref).State, State: state, Step: step, Text: "inferred"}
+	h.applyTwice(&EndTargets{Run: h.ref.Run, Ends: []model.TargetEnd{end}})
 }
 
-func (h *rebootHarness) assertResult(state saltpeter.TargetState, text string) {
+func (h *rebootHarness) assertResult(state model.TargetState, text string) {
 	h.t.Helper()
 	got := h.target(h.ref)
 	if got.State != state || !strings.Contains(got.EndReason.String()+": "+got.Text, text) {
@@ -105,18 +105,18 @@ func TestTurnLastsUntilBootAndCheck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newRebootHarness(t, fullReboot, nil)
 			h.runSteps(0, 0, 143)
-			h.initStart = saltpeter.UnknownInitStart
+			h.initStart = model.UnknownInitStart
 			h.ask(false)
-			h.infer(saltpeter.Lost, saltpeter.StepBoot)
+			h.infer(model.Lost, model.StepBoot)
 			h.ask(false)
 
 			boot(h)
 			h.runSteps(7, 7)
-			mustReject(t, h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1}), saltpeter.CodeConflict)
+			mustReject(t, h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1}), model.CodeConflict)
 			h.runSteps(0)
 
 			h.ask(false)
-			h.assertResult(saltpeter.OK, "rebooted")
+			h.assertResult(model.OK, "rebooted")
 			if got := h.target(h.ref); got.Stored != 6 || got.TwoHosts {
 				t.Errorf("target = %+v, want one host, and the output of six commands", got)
 			}
@@ -125,14 +125,14 @@ func TestTurnLastsUntilBootAndCheck(t *testing.T) {
 }
 
 func TestBootEndsTurnWithoutCheck(t *testing.T) {
-	h := newRebootHarness(t, saltpeter.Reboot{Command: "go down"}, nil)
+	h := newRebootHarness(t, model.Reboot{Command: "go down"}, nil)
 	h.runSteps(0)
 	h.ask(true)
 
 	h.bootID = "second"
 	h.ask(false)
 
-	h.assertResult(saltpeter.OK, "rebooted")
+	h.assertResult(model.OK, "rebooted")
 }
 
 func TestCheckRunsWithoutRebootAndOutlivesItsWrapper(t *testing.T) {
@@ -141,13 +141,13 @@ func TestCheckRunsWithoutRebootAndOutlivesItsWrapper(t *testing.T) {
 	h.ask(true)
 	h.ask(false)
 	h.exit(0)
-	h.infer(saltpeter.Failed, saltpeter.StepIf)
-	h.infer(saltpeter.Lost, saltpeter.StepCheck)
-	h.assertResult(saltpeter.Started, "")
+	h.infer(model.Failed, model.StepIf)
+	h.infer(model.Lost, model.StepCheck)
+	h.assertResult(model.Started, "")
 
 	h.runSteps(0)
 
-	h.assertResult(saltpeter.OK, "")
+	h.assertResult(model.OK, "")
 }
 
 func TestMachineGetsNoReboot(t *testing.T) {
@@ -155,52 +155,52 @@ func TestMachineGetsNoReboot(t *testing.T) {
 	tests := map[string]func(*rebootHarness){
 		"command fails": func(h *rebootHarness) {
 			h.runSteps(3)
-			h.assertResult(saltpeter.Failed, "")
+			h.assertResult(model.Failed, "")
 		},
 		"condition fails": func(h *rebootHarness) {
 			h.runSteps(0, 127)
-			h.assertResult(saltpeter.Failed, "reboot.if failed: its exit code was 127")
+			h.assertResult(model.Failed, "reboot.if failed: its exit code was 127")
 		},
 		"kill during the command": func(h *rebootHarness) {
 			h.ask(true)
 			kill(h)
 			h.exit(0)
-			h.assertResult(saltpeter.Killed, "not rebooted")
+			h.assertResult(model.Killed, "not rebooted")
 		},
 		"kill after the command": func(h *rebootHarness) {
 			h.runSteps(0, 0)
 			kill(h)
-			h.assertResult(saltpeter.Killed, "killed by")
+			h.assertResult(model.Killed, "killed by")
 		},
 		"lost": func(h *rebootHarness) {
 			h.ask(true)
-			h.infer(saltpeter.Lost, saltpeter.StepCommand)
+			h.infer(model.Lost, model.StepCommand)
 			h.exit(0)
-			h.assertResult(saltpeter.Failed, "assumed lost")
+			h.assertResult(model.Failed, "assumed lost")
 		},
 		"maintenance": func(h *rebootHarness) {
 			h.runSteps(0, 0)
-			mustAccept(h.t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}}))
+			mustAccept(h.t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m1"}}))
 			h.ask(false)
-			h.assertResult(saltpeter.Failed, "maintenance")
+			h.assertResult(model.Failed, "maintenance")
 		},
 		"job removed": func(h *rebootHarness) {
 			h.runSteps(0, 0)
-			h.configure(saltpeter.DefaultSettings())
+			h.configure(model.DefaultSettings())
 			h.ask(false)
-			h.assertResult(saltpeter.Failed, "removed")
+			h.assertResult(model.Failed, "removed")
 		},
 		"old wrapper": func(h *rebootHarness) {
 			h.initStart = ""
 			h.ask(false)
-			h.assertResult(saltpeter.NotStarted, "too old")
+			h.assertResult(model.NotStarted, "too old")
 		},
 		"recovery": func(h *rebootHarness) {
 			h.runSteps(0)
 			h.ask(true)
 			h.apply(&BeginEpoch{Epoch: 5})
 			h.report(h.ref, h.nonce, outputUpdate(1, "x"), resultUpdate(2, 0))
-			h.assertResult(saltpeter.Lost, "restored")
+			h.assertResult(model.Lost, "restored")
 		},
 	}
 	for name, test := range tests {
@@ -221,7 +221,7 @@ func TestFailedRebootStopsRunWithoutRetry(t *testing.T) {
 	h := newRebootHarness(t, fullReboot, nil)
 	h.runSteps(0, 0, 0)
 
-	h.infer(saltpeter.Failed, saltpeter.StepBoot)
+	h.infer(model.Failed, model.StepBoot)
 	h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1})
 
 	h.assertReports("failed m1 m2")
@@ -235,7 +235,7 @@ func TestOtherJobsTreatRebootingMachineAsOff(t *testing.T) {
 	h.runSteps(0, 0)
 	onItsWay := h.launchManually("j", nil, "m1")
 	h.runSteps(0)
-	if got := h.target(targetRef(onItsWay, 0)); got.State != saltpeter.Unreachable {
+	if got := h.target(targetRef(onItsWay, 0)); got.State != model.Unreachable {
 		t.Errorf("the launched machine is %s, want unreachable", got.State)
 	}
 	if launch := h.launchManually("j", nil, "m1"); launch != nil {
@@ -272,7 +272,7 @@ func TestSuccessAfterRebootEndsHeldProblemSilently(t *testing.T) {
 }
 
 func TestOtherJobPicksMachineThatIsNotRebooting(t *testing.T) {
-	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.NumberOfTargets = 1 })
+	h := newRebootHarness(t, fullReboot, func(j *model.Job) { j.NumberOfTargets = 1 })
 	h.runSteps(0, 0, 0)
 
 	if launch := h.launchManually("j", nil, "m1", "m2"); launch == nil || launch.Machines[0] != "m2" {
@@ -281,7 +281,7 @@ func TestOtherJobPicksMachineThatIsNotRebooting(t *testing.T) {
 }
 
 func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
-	h := newRebootHarness(t, saltpeter.Reboot{Command: "go down"}, nil)
+	h := newRebootHarness(t, model.Reboot{Command: "go down"}, nil)
 	h.runSteps(0, 0)
 	h.launchManually("j", nil, "m1")
 	mustAccept(t, h.apply(&Kill{Run: h.ref.Run}))
@@ -299,7 +299,7 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 }
 
 // startAgain starts another run of "patch". In the leader's order, m1 is last.
-func (h *rebootHarness) startAgain(down ...int) *saltpeter.Launch {
+func (h *rebootHarness) startAgain(down ...int) *model.Launch {
 	h.now += 1000
 	run := h.claim("patch", h.now/1000).Run
 	targets := &SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m2", "m1"}, Down: down}
@@ -330,7 +330,7 @@ func TestMachineLeftDownHoldsBackLaterRunsUntilItSucceeds(t *testing.T) {
 }
 
 func TestRebootHoldsBackNoFailureOfAnotherRollout(t *testing.T) {
-	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.Reboot = &fullReboot })
+	h := newRebootHarness(t, fullReboot, func(j *model.Job) { j.Reboot = &fullReboot })
 	h.runSteps(0, 0, 0)
 
 	h.launchManually("j", nil, "m1")
@@ -344,7 +344,7 @@ func TestKillDoesNotHideMachineThatIsDown(t *testing.T) {
 
 	mustAccept(t, h.applyTwice(&Kill{Run: h.ref.Run}))
 
-	h.assertResult(saltpeter.Killed, "check that it has come back")
+	h.assertResult(model.Killed, "check that it has come back")
 	h.assertReports("failed m1 m2") // so that --failed continues the rollout
 }
 
@@ -364,7 +364,7 @@ func TestMachineLostInItsCommandStopsRollout(t *testing.T) {
 	h := newRebootHarness(t, fullReboot, nil)
 	h.ask(true)
 
-	h.infer(saltpeter.Lost, saltpeter.StepCommand)
+	h.infer(model.Lost, model.StepCommand)
 	h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1})
 
 	h.assertReports("failed m1 m2")
@@ -374,10 +374,10 @@ func TestMachineLostInItsCommandStopsRollout(t *testing.T) {
 }
 
 func TestEditDoesNotLetRebootHoldBackFailedRollout(t *testing.T) {
-	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.Reboot = &fullReboot })
+	h := newRebootHarness(t, fullReboot, func(j *model.Job) { j.Reboot = &fullReboot })
 	h.runSteps(0, 0)
 	h.launchManually("j", nil, "m1")
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"), notifyingJob("patch", 0, "ops"))
+	h.configure(model.DefaultSettings(), notifyingJob("j", 0, "ops"), notifyingJob("patch", 0, "ops"))
 
 	h.runSteps(0)
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // A job remembers the machines that it may have left down or broken, until it succeeds there. Its next run begins with
@@ -17,14 +17,14 @@ func (j *job) hasUnfinishedReboot(machine string) bool {
 }
 
 // recordRebootOutcome updates the job's list for a target whose turn has ended in the given step.
-func (a *applier) recordRebootOutcome(r *run, t *target, step saltpeter.RebootStep) {
+func (a *applier) recordRebootOutcome(r *run, t *target, step model.RebootStep) {
 	j := a.s.mutableJob(r.Job)
 	list := j.UnfinishedReboots
-	hasBegun := t.State != saltpeter.NotStarted && !t.State.IsSkipped() && a.s.remembersEveryUnfinishedTurn()
+	hasBegun := t.State != model.NotStarted && !t.State.IsSkipped() && a.s.remembersEveryUnfinishedTurn()
 	switch k, isListed := slices.BinarySearch(list, t.machineName()); {
-	case t.State == saltpeter.OK && isListed:
+	case t.State == model.OK && isListed:
 		j.UnfinishedReboots = slices.Concat(list[:k], list[k+1:])
-	case t.State != saltpeter.OK && !isListed && (hasBegun || step >= saltpeter.StepBoot || t.State == saltpeter.Lost):
+	case t.State != model.OK && !isListed && (hasBegun || step >= model.StepBoot || t.State == model.Lost):
 		j.UnfinishedReboots = slices.Concat(list[:k], []string{t.machineName()}, list[k:])
 	}
 }
@@ -78,7 +78,7 @@ func (s *state) countMachinesLeftDown(r *run) (count int) {
 	j, _ := s.jobs.Get(r.Job)
 	for _, machine := range j.UnfinishedReboots {
 		if i, ok := r.findMachine(machine); ok {
-			count += boolToInt(r.targetAt(i).State == saltpeter.Unreachable && r.targetAt(i).Batch == noBatch)
+			count += boolToInt(r.targetAt(i).State == model.Unreachable && r.targetAt(i).Batch == noBatch)
 		}
 	}
 	return count

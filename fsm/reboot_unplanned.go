@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // When a machine falls silent, the leader can only assume a result, because the command may still be running. But if
 // the machine has rebooted since the command started, the command has certainly ended. The leader detects a reboot from
@@ -17,7 +17,7 @@ func (v *View) EndsRestarted() bool { return v.s.rulesActive(endsCommandsAtReboo
 // Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
 // machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
 // milliseconds, are included. Before them, it yields every run in which a lost machine holds resource slots.
-func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
+func (v *View) Doubtful(after int64, yield func(*model.Run) bool) {
 	for _, num := range v.s.lostHolderRuns.Keys() {
 		if r, ok := v.Run(num); ok && !yield(r) {
 			return
@@ -51,8 +51,8 @@ func (s *state) canEndTargetAfterReboot(t *target) bool {
 
 	// The command may be running if it was allowed to start, or if its machine was assumed lost. Targets that are left
 	// over from before a restore of the cluster don't qualify.
-	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.endReason() != saltpeter.ReasonRestored
-	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
+	assumedLost := t.State == model.Lost && t.hasFlag(flagAssumed) && t.endReason() != model.ReasonRestored
+	mayBeRunning := t.State == model.Granted || t.State == model.Started || assumedLost
 	if !mayBeRunning {
 		return false
 	}
@@ -70,16 +70,16 @@ func (s *state) canEndTargetAfterReboot(t *target) bool {
 // endRebootedTarget marks the run's target at index i as failed or killed, because its machine rebooted. This replaces
 // any result that the leader had guessed for the target.
 func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
-	result := targetResult{state: saltpeter.Failed, code: rebootExitCode, text: text, final: true}
+	result := targetResult{state: model.Failed, code: rebootExitCode, text: text, final: true}
 	t := r.mutableTarget(i)
 	if t.hasFlag(flagKilling) { // a kill was already pending
-		result.state = saltpeter.Killed
+		result.state = model.Killed
 	}
 	t.Flags |= flagRebooted
 
 	// The machine had permission to start but never reported the start. Treat the command as started.
-	if t.State == saltpeter.Granted {
-		t = a.setTargetState(r, i, saltpeter.Started)
+	if t.State == model.Granted {
+		t = a.setTargetState(r, i, model.Started)
 		t.StartedMillis = t.GrantedMillis
 	}
 	if !t.State.Final() {
@@ -90,7 +90,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 	// The target has already ended with an assumed result.
 	a.replaceAssumedResult(r, i, result)
 	hasRetry := r.TriedAgain() // scheduled or already started
-	if r.State == saltpeter.RunFailed && !hasRetry {
+	if r.State == model.RunFailed && !hasRetry {
 		a.reconsiderRetry(r)
 	}
 }

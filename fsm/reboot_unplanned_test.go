@@ -3,14 +3,14 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func (h *harness) endByReboot(ref saltpeter.TargetRef, from saltpeter.TargetState) {
+func (h *harness) endByReboot(ref model.TargetRef, from model.TargetState) {
 	h.t.Helper()
 	end := &EndTargets{
 		Run:  ref.Run,
-		Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: from, State: saltpeter.Failed, Text: "restarted"}},
+		Ends: []model.TargetEnd{{Target: ref.Target, From: from, State: model.Failed, Text: "restarted"}},
 	}
 	for range 2 { // the second command must have no effect
 		mustAccept(h.t, h.applyAsLeader(end))
@@ -19,38 +19,38 @@ func (h *harness) endByReboot(ref saltpeter.TargetRef, from saltpeter.TargetStat
 
 // requestGrantWithBootID requests the grant for a launch's first target, as a second wrapper with the given boot ID
 // would.
-func (h *harness) requestGrantWithBootID(launch *saltpeter.Launch, bootID string) {
-	h.apply(&StartTarget{Ask: saltpeter.GrantRequest{Ref: targetRef(launch, 0), Nonce: saltpeter.Nonce{9}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[0], BootID: bootID}}})
+func (h *harness) requestGrantWithBootID(launch *model.Launch, bootID string) {
+	h.apply(&StartTarget{Ask: model.GrantRequest{Ref: targetRef(launch, 0), Nonce: model.Nonce{9}, Ask: 1,
+		Sight: model.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[0], BootID: bootID}}})
 }
 
 // A command on a machine that rebooted has certainly ended, so it is retried. This also applies if the machine was
 // first assumed lost.
 func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
-	for _, from := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.Lost} {
+	for _, from := range []model.TargetState{model.Granted, model.Started, model.Lost} {
 		h := newHarness(t)
-		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+		h.configure(model.DefaultSettings(), retryingJob(1))
 
 		r, launch := h.launchRun("j", t0+1, "a")
 		ref := targetRef(launch, 0)
-		if from == saltpeter.Lost {
+		if from == model.Lost {
 			h.endTargets(launch, asLost)
 			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
 				t.Fatalf("attempt = %+v, want the retry of a lost machine dropped", a)
 			}
 		} else {
 			h.requestGrant(launch, 0, 1)
-			if from == saltpeter.Started {
-				h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+			if from == model.Started {
+				h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
 			}
 		}
 
 		h.endByReboot(ref, from)
 		got, _ := h.store.View().Target(ref)
 		run := h.run(r.Num)
-		lacksStartTime := got.StartedMillis == 0 && from != saltpeter.Lost
-		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" ||
-			lacksStartTime || run.State != saltpeter.RunFailed {
+		lacksStartTime := got.StartedMillis == 0 && from != model.Lost
+		if got.State != model.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" ||
+			lacksStartTime || run.State != model.RunFailed {
 			t.Errorf("%s: target = %+v, run is %s; want a confirmed failure with code 137", from, got, run.State)
 		}
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
@@ -66,14 +66,14 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 
 func TestRebootIsIgnoredForTwoHosts(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	h.configure(model.DefaultSettings(), retryingJob(1))
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrantWithBootID(launch, "another")
 
-	h.endByReboot(targetRef(launch, 0), saltpeter.Granted)
+	h.endByReboot(targetRef(launch, 0), model.Granted)
 
-	if h.target(targetRef(launch, 0)).State != saltpeter.Granted {
+	if h.target(targetRef(launch, 0)).State != model.Granted {
 		t.Error("the reboot ended the target, want it still granted")
 	}
 }
@@ -82,7 +82,7 @@ func TestRebootIsIgnoredForTwoHosts(t *testing.T) {
 // runs have assumed results.
 func TestDoubtfulFiltersByEndTime(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	var ends []int64
 	for i := range 3 {
 		r, launch := h.launchRun("j", t0+1+int64(10*i), "a", "b")
@@ -90,7 +90,7 @@ func TestDoubtfulFiltersByEndTime(t *testing.T) {
 		ends = append(ends, h.run(r.Num).EndedMillis)
 	}
 	found := 0
-	h.store.View().Doubtful(ends[0], func(r *saltpeter.Run) bool {
+	h.store.View().Doubtful(ends[0], func(r *model.Run) bool {
 		found++
 		if r.EndedMillis != ends[found] {
 			t.Errorf("run %d ended at %d, want %d", r.Num, r.EndedMillis, ends[found])

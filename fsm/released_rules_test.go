@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/test/pinned"
 )
 

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // With "overlap: replace", a new run kills the commands of its job's earlier runs. It first waits until the leader has
@@ -15,7 +15,7 @@ import (
 // replacesEarlierRuns reports whether r kills the earlier runs of its job and takes their place ("overlap: replace"). A
 // retry never does.
 func (s *state) replacesEarlierRuns(r *run) bool {
-	return s.definitionOfRun(r).Queue == saltpeter.QueueReplace && r.retryNumber() == 0
+	return s.definitionOfRun(r).Queue == model.QueueReplace && r.retryNumber() == 0
 }
 
 // replacesOnlyOnSharedMachines reports whether the given run replaces the job's earlier runs only on the machines that
@@ -57,8 +57,8 @@ func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 	deadline := a.s.startDeadline(r)
 	isTooLate := deadline != 0 && a.env.Millis >= deadline
 	if isTooLate && len(a.s.earlierOverlappingRuns(r)) > 0 {
-		a.s.setRunEndReason(r, saltpeter.ReasonTooLate, a.s.describeMissedStartDeadline(r))
-		a.finishRun(r, saltpeter.RunLaunchFailed)
+		a.s.setRunEndReason(r, model.ReasonTooLate, a.s.describeMissedStartDeadline(r))
+		a.finishRun(r, model.RunLaunchFailed)
 		return false
 	}
 
@@ -149,7 +149,7 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 // killReplacedTargets kills the earlier run on some of its machines, so that the replacement run can start there. The
 // indexes select the machines. If this leaves no unfinished machine, the whole earlier run is marked as killed.
 func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacement *run) {
-	actor := saltpeter.KilledByNextStart + replacement.ID
+	actor := model.KilledByNextStart + replacement.ID
 
 	// Count the unfinished targets that are not being killed.
 	survivors := earlier.Counts.Unfinished()
@@ -163,16 +163,16 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() {
 		earlier.KilledBy = actor
 		earlier.KilledMillis = a.env.Millis
-		earlier.EndReason = saltpeter.ReasonReplaced
-		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
+		earlier.EndReason = model.ReasonReplaced
+		a.emitRunEvent(earlier, model.Event{Type: model.EventRunKilled, Actor: actor})
 	} else if a.s.usesStarts() {
 		a.recordKillOfMachines(earlier, indexes, actor)
 	}
 
 	a.killTargets(earlier, indexes, actor)
 	a.markRunChanged(earlier.Num)
-	if earlier.State == saltpeter.RunClaimed { // it has no targets to wait for
-		a.finishRun(earlier, saltpeter.RunKilled)
+	if earlier.State == model.RunClaimed { // it has no targets to wait for
+		a.finishRun(earlier, model.RunKilled)
 	}
 	a.finishRunIfDone(earlier)
 }
@@ -181,7 +181,7 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 // run must wait if this run has no targets yet, or is still being killed on one of those machines. An empty list means
 // all machines.
 func (r *run) blocksReplacementOn(machines []string) bool {
-	if r.State == saltpeter.RunClaimed {
+	if r.State == model.RunClaimed {
 		return true // r can't be killed on these machines until it has targets
 	}
 	for i := range r.numTargets() {

@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runReplaceableJob configures job "j" with "overlap: replace", and returns a launch in which every target has its
 // grant.
-func (h *harness) runReplaceableJob(numberOfTargets int, machines ...string) *saltpeter.Launch {
+func (h *harness) runReplaceableJob(numberOfTargets int, machines ...string) *model.Launch {
 	j := testJob("j")
-	j.Queue, j.NumberOfTargets = saltpeter.QueueReplace, numberOfTargets
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Queue, j.NumberOfTargets = model.QueueReplace, numberOfTargets
+	h.configure(model.DefaultSettings(), j)
 	launch := h.launchNext(h.resolveTo(h.startManually("j", nil), machines...))
 	for i := range launch.Targets {
 		h.requestGrant(launch, i, 1)
@@ -26,7 +26,7 @@ func (h *harness) runReplaceableJob(numberOfTargets int, machines ...string) *sa
 // also sets its machines to matched. It returns the run's number.
 func (h *harness) startOn(named []string, matched ...string) uint64 {
 	h.now += 1000
-	request := saltpeter.StartRequest{Job: "j", Key: formatRunID("j", h.now), Machines: named}
+	request := model.StartRequest{Job: "j", Key: formatRunID("j", h.now), Machines: named}
 	run := h.apply(&StartRun{Request: request}).(RunStarted).Run
 	if h.store.View().Held(run) == nil {
 		h.resolveTo(run, matched...)
@@ -34,7 +34,7 @@ func (h *harness) startOn(named []string, matched ...string) uint64 {
 	return run
 }
 
-func (h *harness) machinesBeingKilled(launch *saltpeter.Launch) (machines []string) {
+func (h *harness) machinesBeingKilled(launch *model.Launch) (machines []string) {
 	for i, machine := range launch.Machines {
 		if h.target(targetRef(launch, i)).Killing {
 			machines = append(machines, machine)
@@ -44,7 +44,7 @@ func (h *harness) machinesBeingKilled(launch *saltpeter.Launch) (machines []stri
 }
 
 func (h *harness) startMaintenance(machine string) {
-	mustAccept(h.t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}}))
+	mustAccept(h.t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: machine}}))
 }
 
 func TestReplaceKillsOnlyWhereItStarts(t *testing.T) {
@@ -90,10 +90,10 @@ func TestReplacingStartWaitsOnlyForKilledCommands(t *testing.T) {
 	if h.store.View().Held(second) == nil {
 		t.Fatal("the start doesn't wait for the killed command")
 	}
-	killed := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill}
+	killed := model.Update{Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill}
 	h.report(targetRef(first, 1), 1, killed)
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "2", Last: true, Machines: []string{"m2"}}))
-	if launch := h.launchNext(second); launch == nil || h.run(first.Run).State != saltpeter.RunRunning {
+	if launch := h.launchNext(second); launch == nil || h.run(first.Run).State != model.RunRunning {
 		t.Errorf("launched %+v while the first run is %s, want both running", launch, h.run(first.Run).State)
 	}
 }
@@ -117,12 +117,12 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	first := h.runReplaceableJob(0, "m1")
 	second := h.startManually("j", nil)
 	edited := testJob("j")
-	edited.Queue, edited.Command = saltpeter.QueueReplace, "edited"
-	h.configure(saltpeter.DefaultSettings(), edited)
+	edited.Queue, edited.Command = model.QueueReplace, "edited"
+	h.configure(model.DefaultSettings(), edited)
 	h.resolveTo(second, "m1")
 	def, _ := h.store.View().Definition(h.run(second).Digest)
 	killed := h.machinesBeingKilled(first)
-	if killed != nil || def.Command != "edited" || h.run(second).State != saltpeter.RunClaimed {
+	if killed != nil || def.Command != "edited" || h.run(second).State != model.RunClaimed {
 		t.Errorf("kills on %q, start is %s with command %q; want no kills, claimed and edited",
 			killed, h.run(second).State, def.Command)
 	}
@@ -131,14 +131,14 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 func TestExpiredStartReplacesNothing(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Queue, j.StartWithin = saltpeter.QueueReplace, time.Minute
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Queue, j.StartWithin = model.QueueReplace, time.Minute
+	h.configure(model.DefaultSettings(), j)
 	first := h.launchNext(h.startOn(nil, "m1"))
 	h.requestGrant(first, 0, 1)
 	second := h.startManually("j", nil)
 	h.now += j.StartWithin.Milliseconds()
 	h.resolveTo(second, "m1")
-	if killed := h.machinesBeingKilled(first); killed != nil || h.run(second).State != saltpeter.RunLaunchFailed {
+	if killed := h.machinesBeingKilled(first); killed != nil || h.run(second).State != model.RunLaunchFailed {
 		t.Errorf("kills on %q, start is %s; want no kills and launch-failed", killed, h.run(second).State)
 	}
 }

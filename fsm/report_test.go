@@ -4,63 +4,63 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newGrantedTarget returns a harness with one target, whose grant holder has nonce 1. The job's output_limit is 10
 // bytes.
-func newGrantedTarget(t *testing.T) (*harness, saltpeter.TargetRef) {
+func newGrantedTarget(t *testing.T) (*harness, model.TargetRef) {
 	return newGrantedTargetWithRules(t, NewestRules())
 }
 
-func newGrantedTargetWithRules(t *testing.T, rules Command) (*harness, saltpeter.TargetRef) {
+func newGrantedTargetWithRules(t *testing.T, rules Command) (*harness, model.TargetRef) {
 	h := newHarnessWithRules(t, rules)
 	j := testJob("j")
 	j.OutputLimit = 10
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	_, launch := h.launchRun("j", t0+1, "m")
 	h.requestGrant(launch, 0, 1)
 	return h, targetRef(launch, 0)
 }
 
-func (h *harness) markLost(ref saltpeter.TargetRef) {
+func (h *harness) markLost(ref model.TargetRef) {
 	h.t.Helper()
 	h.applyAsLeader(&EndTargets{
 		Run: ref.Run,
-		Ends: []saltpeter.TargetEnd{
-			{Target: ref.Target, From: h.target(ref).State, State: saltpeter.Lost, Text: "silent"},
+		Ends: []model.TargetEnd{
+			{Target: ref.Target, From: h.target(ref).State, State: model.Lost, Text: "silent"},
 		},
 	})
-	if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed {
+	if got := h.target(ref); got.State != model.Lost || !got.Presumed {
 		h.t.Fatalf("target = %+v, want it assumed lost", got)
 	}
 }
 
 func TestReportDeclined(t *testing.T) {
-	declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: "too late"}
-	kill := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill}
+	declined := model.Update{Kind: model.UpdateDeclined, Text: "too late"}
+	kill := model.Update{Kind: model.UpdateDeclined, Cause: model.EndKill}
 
 	tests := []struct {
 		name   string
-		setup  func(h *harness, ref saltpeter.TargetRef)
-		update saltpeter.Update
-		want   saltpeter.TargetState
+		setup  func(h *harness, ref model.TargetRef)
+		update model.Update
+		want   model.TargetState
 	}{
-		{"after the grant", func(*harness, saltpeter.TargetRef) {}, declined, saltpeter.NotStarted},
-		{"because of a kill", func(*harness, saltpeter.TargetRef) {}, kill, saltpeter.Killed},
-		{"after silence", func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, declined,
-			saltpeter.NotStarted},
-		{"killed in silence", func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, kill, saltpeter.Killed},
-		{"after it started", func(h *harness, ref saltpeter.TargetRef) {
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-		}, declined, saltpeter.Started},
-		{"after output", func(h *harness, ref saltpeter.TargetRef) {
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1})
-		}, declined, saltpeter.Started},
-		{"after it came back", func(h *harness, ref saltpeter.TargetRef) {
+		{"after the grant", func(*harness, model.TargetRef) {}, declined, model.NotStarted},
+		{"because of a kill", func(*harness, model.TargetRef) {}, kill, model.Killed},
+		{"after silence", func(h *harness, ref model.TargetRef) { h.markLost(ref) }, declined,
+			model.NotStarted},
+		{"killed in silence", func(h *harness, ref model.TargetRef) { h.markLost(ref) }, kill, model.Killed},
+		{"after it started", func(h *harness, ref model.TargetRef) {
+			h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
+		}, declined, model.Started},
+		{"after output", func(h *harness, ref model.TargetRef) {
+			h.report(ref, 1, model.Update{Kind: model.UpdateOutput, Seq: 1})
+		}, declined, model.Started},
+		{"after it came back", func(h *harness, ref model.TargetRef) {
 			h.markLost(ref)
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-		}, declined, saltpeter.Lost},
+			h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
+		}, declined, model.Lost},
 	}
 
 	for _, test := range tests {
@@ -70,7 +70,7 @@ func TestReportDeclined(t *testing.T) {
 			resp := h.report(ref, 1, test.update)
 			got := h.target(ref)
 			if got.State != test.want || resp.Done != got.Done ||
-				got.Done != (test.want == saltpeter.NotStarted || test.want == saltpeter.Killed) {
+				got.Done != (test.want == model.NotStarted || test.want == model.Killed) {
 				t.Fatalf("target = %+v, response = %+v; wrong state or Done flag", got, resp)
 			}
 			if got.Done && (got.Code != test.want.Code() || got.Presumed || got.Won) {
@@ -92,35 +92,35 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 
 func TestReportIsIdempotent(t *testing.T) {
 	h, ref := newGrantedTarget(t)
-	outputReport := func(seq uint64) saltpeter.Report {
-		return saltpeter.Report{
+	outputReport := func(seq uint64) model.Report {
+		return model.Report{
 			Ref:     ref,
-			Nonce:   saltpeter.Nonce{1},
-			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte{byte('0' + seq)}}},
+			Nonce:   model.Nonce{1},
+			Updates: []model.Update{{Kind: model.UpdateOutput, Seq: seq, Data: []byte{byte('0' + seq)}}},
 		}
 	}
 
 	// Nothing is accepted after a gap. Otherwise a repeat of this command would accept more than the original did.
-	c := &Report{Reports: []saltpeter.Report{outputReport(2), outputReport(1)}}
+	c := &Report{Reports: []model.Report{outputReport(2), outputReport(1)}}
 	for range 2 {
 		if resp := h.apply(c).(ReportResult).Answers; resp[0].Next != 1 || resp[1].Next != 1 {
 			t.Fatalf("responses = %+v, want Next = 1 for both", resp)
 		}
 	}
 	for range 2 { // every response reflects the state after all reports
-		resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(ReportResult).Answers
+		resp := h.apply(&Report{Reports: []model.Report{outputReport(1), outputReport(2)}}).(ReportResult).Answers
 		if resp[0].Next != 3 || resp[1].Next != 3 {
 			t.Fatalf("responses = %+v, want Next = 3 for both", resp)
 		}
 	}
 
-	soft := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}
-	remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "look"}
+	soft := model.Update{Kind: model.UpdateSoftTimeout, Text: "slow"}
+	remark := model.Update{Kind: model.UpdateRemark, Text: "look"}
 	h.report(ref, 1, soft, remark)
 	h.report(ref, 1, soft, remark)
 	eventCount := 0
 	for _, e := range h.events() {
-		eventCount += boolToInt(e.Type == saltpeter.EventSoftTimeout)
+		eventCount += boolToInt(e.Type == model.EventSoftTimeout)
 	}
 	h.report(ref, 1, resultUpdate(3, 0))
 	if got := h.target(ref); eventCount != 1 || got.Text != "look" || got.Stored != 2 {
@@ -130,22 +130,22 @@ func TestReportIsIdempotent(t *testing.T) {
 
 func TestReportResultStates(t *testing.T) {
 	tests := []struct {
-		update saltpeter.Update
-		want   saltpeter.TargetState
+		update model.Update
+		want   model.TargetState
 		code   int
 	}{
-		{saltpeter.Update{}, saltpeter.OK, 0},
-		{saltpeter.Update{Code: 3}, saltpeter.Failed, 3},
-		{saltpeter.Update{Code: 137, Signal: 9}, saltpeter.Failed, 137},
-		{saltpeter.Update{Code: 137, Cause: saltpeter.EndTimeout}, saltpeter.TimedOut, 124},
-		{saltpeter.Update{Code: 0, Cause: saltpeter.EndTimeout}, saltpeter.TimedOut, 124},
-		{saltpeter.Update{Code: 0, Cause: saltpeter.EndKill}, saltpeter.Killed, 143},
+		{model.Update{}, model.OK, 0},
+		{model.Update{Code: 3}, model.Failed, 3},
+		{model.Update{Code: 137, Signal: 9}, model.Failed, 137},
+		{model.Update{Code: 137, Cause: model.EndTimeout}, model.TimedOut, 124},
+		{model.Update{Code: 0, Cause: model.EndTimeout}, model.TimedOut, 124},
+		{model.Update{Code: 0, Cause: model.EndKill}, model.Killed, 143},
 	}
 
 	for _, test := range tests {
 		t.Run(fmt.Sprintf("%d cause %d", test.update.Code, test.update.Cause), func(t *testing.T) {
 			h, ref := newGrantedTarget(t)
-			test.update.Kind = saltpeter.UpdateResult
+			test.update.Kind = model.UpdateResult
 			test.update.Seq = 1
 			test.update.Text = "why"
 			h.report(ref, 1, test.update)
@@ -169,8 +169,8 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 
 	h.now += 10_000
 	for range 2 {
-		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-		if r := h.run(ref.Run); r.Backs != 1 || r.State != saltpeter.RunFailed || h.jobStatus("j").Active != 1 {
+		h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
+		if r := h.run(ref.Run); r.Backs != 1 || r.State != model.RunFailed || h.jobStatus("j").Active != 1 {
 			t.Fatalf("run = %+v, want it failed but active, with 1 reconnected machine", r)
 		}
 	}
@@ -183,39 +183,39 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 		t.Fatalf("response = %+v, want Kill set for the grant holder", resp)
 	}
 
-	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Cause: saltpeter.EndKill})
+	resp := h.report(ref, 1, model.Update{Kind: model.UpdateResult, Seq: 1, Cause: model.EndKill})
 	got, r := h.target(ref), h.run(ref.Run)
-	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != saltpeter.RunKilled || r.Backs != 0 ||
+	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != model.RunKilled || r.Backs != 0 ||
 		r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
 		t.Fatalf("target = %+v, run = %+v; want the run killed and inactive, its end time unchanged", got, r)
 	}
 
 	var results, replacements, ends int
 	for _, e := range h.events() {
-		results += boolToInt(e.Type == saltpeter.EventMachineResult)
-		replacements += boolToInt(e.Type == saltpeter.EventMachineResult && e.Again)
-		ends += boolToInt(e.Type == saltpeter.EventRunFinished)
+		results += boolToInt(e.Type == model.EventMachineResult)
+		replacements += boolToInt(e.Type == model.EventMachineResult && e.Again)
+		ends += boolToInt(e.Type == model.EventRunFinished)
 	}
 	if results != 2 || replacements != 1 || ends != 1 {
 		t.Fatalf("got %d results, %d replacements, %d run ends; want 2, 1, 1", results, replacements, ends)
 	}
 
 	h.now++
-	mustReject(t, h.apply(&Kill{Run: ref.Run}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Kill{Run: ref.Run}), model.CodeConflict)
 }
 
 // Once a silent target is recorded as not started or unreachable, it never gets a grant (G4 in docs/promises.md).
 func TestNotStartedTargetIsNeverGranted(t *testing.T) {
-	for _, state := range []saltpeter.TargetState{saltpeter.NotStarted, saltpeter.Unreachable} {
+	for _, state := range []model.TargetState{model.NotStarted, model.Unreachable} {
 		h := newHarness(t)
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		r, launch := h.launchRun("j", t0+1, "m")
-		h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: state}}})
+		h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []model.TargetEnd{{From: model.Launched, State: state}}})
 		if h.requestGrant(launch, 0, 1).Granted ||
-			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}).Refused == "" {
+			h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted}).Refused == "" {
 			t.Fatalf("target in state %s was granted or allowed to report a start", state)
 		}
-		mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
+		mustReject(t, h.apply(&Kill{Run: r.Num}), model.CodeConflict)
 		if got := h.target(targetRef(launch, 0)); got.State != state || got.Presumed || got.Code != state.Code() {
 			t.Fatalf("target = %+v, want its confirmed state and code unchanged", got)
 		}
@@ -224,17 +224,17 @@ func TestNotStartedTargetIsNeverGranted(t *testing.T) {
 
 func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	_, launch := h.launchRun("j", t0+1, "m", "n")
 	tests := []struct {
 		name    string
-		corrupt func(*saltpeter.GrantRequest)
+		corrupt func(*model.GrantRequest)
 	}{
-		{"another machine", func(request *saltpeter.GrantRequest) { request.Sight.Machine = "n" }},
-		{"another launch", func(request *saltpeter.GrantRequest) { request.Sight.Launch++ }},
-		{"another run", func(request *saltpeter.GrantRequest) { request.Ref.Run++ }},
-		{"no such target", func(request *saltpeter.GrantRequest) { request.Ref.Target = 2 }},
+		{"another machine", func(request *model.GrantRequest) { request.Sight.Machine = "n" }},
+		{"another launch", func(request *model.GrantRequest) { request.Sight.Launch++ }},
+		{"another run", func(request *model.GrantRequest) { request.Ref.Run++ }},
+		{"no such target", func(request *model.GrantRequest) { request.Ref.Target = 2 }},
 	}
 
 	for _, test := range tests {
@@ -246,7 +246,7 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 			}
 
 			got, ok := h.apply(&RefuseLock{
-				Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
+				Refusal: model.LockRefusal{Sight: request.Sight, Ref: request.Ref},
 			}).(GrantResult)
 			if !ok || got.Refusal == "" {
 				t.Error("a mismatched RefuseLock was accepted")
@@ -255,12 +255,12 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	}
 
 	lock := &RefuseLock{
-		Refusal: saltpeter.LockRefusal{
+		Refusal: model.LockRefusal{
 			Sight: newGrantRequest(launch, 1, 1).Sight, Ref: targetRef(launch, 1), Text: "held",
 		},
 	}
 	h.apply(lock)
-	if got := h.target(targetRef(launch, 1)); got.State != saltpeter.NotStarted || got.Presumed || got.Text != "held" {
+	if got := h.target(targetRef(launch, 1)); got.State != model.NotStarted || got.Presumed || got.Text != "held" {
 		t.Errorf("target = %+v, want it confirmed not started with text \"held\"", got)
 	}
 
@@ -269,7 +269,7 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	lock.Refusal.Sight.Machine = "m"
 	lock.Refusal.Sight.BootID = "another"
 	h.apply(lock)
-	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Granted || !got.TwoHosts {
+	if got := h.target(targetRef(launch, 0)); got.State != model.Granted || !got.TwoHosts {
 		t.Errorf("target = %+v, want it still granted after RefuseLock and marked as two hosts", got)
 	}
 }
@@ -278,30 +278,30 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 // result still replaces the assumed result once.
 func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	h, ref := newGrantedTarget(t)
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
 	h.markLost(ref)
 	lost := h.target(ref)
 
 	countReconnected := func() (n int) {
-		h.store.View().Backs(func(r *saltpeter.Run) bool { n += r.Backs; return true })
+		h.store.View().Backs(func(r *model.Run) bool { n += r.Backs; return true })
 		return n
 	}
 
 	silent := &EndTargets{
-		Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Lost, State: saltpeter.Lost, Text: "again"}},
+		Run: ref.Run, Ends: []model.TargetEnd{{From: model.Lost, State: model.Lost, Text: "again"}},
 	}
 	h.applyAsLeader(silent) // no effect, because the target has not reconnected
 	for range 2 {
 		h.now += 1000
-		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
 		if got := h.target(ref); !got.Back || countReconnected() != 1 || h.jobStatus("j").Active != 1 {
 			t.Fatalf("target = %+v, %d reconnected, %d active; want it reconnected, 1 and 1",
 				got, countReconnected(), h.jobStatus("j").Active)
 		}
 
 		events := len(h.events())
-		for _, from := range []saltpeter.TargetState{saltpeter.Started, saltpeter.OK} {
-			h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: from, State: from}}})
+		for _, from := range []model.TargetState{model.Started, model.OK} {
+			h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []model.TargetEnd{{From: from, State: from}}})
 		}
 		if !h.target(ref).Back {
 			t.Fatal("EndTargets from another state cleared the reconnected flag")
@@ -320,8 +320,8 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	}
 
 	h.report(ref, 1, resultUpdate(1, 0))
-	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back ||
-		h.run(ref.Run).State != saltpeter.RunOK {
+	if got := h.target(ref); got.State != model.OK || !got.Replaced || got.Back ||
+		h.run(ref.Run).State != model.RunOK {
 		t.Fatalf("target = %+v, want it replaced by ok and the run ok", got)
 	}
 }
@@ -329,27 +329,27 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 // A run that ends while it has a reconnected target counts for overlap until that target reports its result.
 func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 1)
 	h.markLost(targetRef(launch, 0))
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 	h.report(targetRef(launch, 1), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Backs != 1 || h.jobStatus("j").Active != 1 {
+	if got := h.run(r.Num); got.State != model.RunFailed || got.Backs != 1 || h.jobStatus("j").Active != 1 {
 		t.Fatalf("run = %+v, %d active; want it failed but active, with 1 reconnected machine",
 			got, h.jobStatus("j").Active)
 	}
 
 	h.now += 2000
-	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap ||
+	if got := h.claim("j", t0+2); got.Skip != model.SkipOverlap ||
 		h.store.View().Skips("j")[0].BlockingRun != r.ID {
 		t.Fatalf("claim = %+v, want SkipOverlap naming the finished run", got)
 	}
 
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != saltpeter.RunOK || h.jobStatus("j").Active != 0 {
+	if got := h.run(r.Num); got.State != model.RunOK || h.jobStatus("j").Active != 0 {
 		t.Fatalf("run = %+v, want it ok and no longer active", got)
 	}
 }

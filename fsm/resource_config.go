@@ -1,13 +1,13 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // Resources limit how many commands run at the same time (see resources.go). This file adapts the existing runs when a
 // new configuration changes or removes resources.
 
 // applyResourceChange recomputes the resource usage after the settings have changed, and makes the leader check all
 // waiting runs again. old holds the previous settings.
-func (a *applier) applyResourceChange(old *saltpeter.Settings) {
+func (a *applier) applyResourceChange(old *model.Settings) {
 	if len(old.Resources) == 0 && len(a.s.revision.Settings.Resources) == 0 {
 		return
 	}
@@ -21,7 +21,7 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, _ := a.s.runs.Get(num)
-		if r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
+		if r.Counts[model.Waiting] > 0 || r.State == model.RunClaimed {
 			a.markRunChanged(num)
 		}
 		return true
@@ -58,15 +58,15 @@ func (a *applier) endRunsOfRemovedResources() {
 // cancelWaitingTargets cancels the run's targets that have not been launched yet. If the run has no targets yet, it
 // cancels the whole run.
 func (a *applier) cancelWaitingTargets(r *run, reason string) {
-	if r.State == saltpeter.RunClaimed {
+	if r.State == model.RunClaimed {
 		r.Text = reason
-		r.EndReason = saltpeter.ReasonCanceled
-		a.finishRun(r, saltpeter.RunNoTargets)
+		r.EndReason = model.ReasonCanceled
+		a.finishRun(r, model.RunNoTargets)
 		return
 	}
 	for i := range r.numTargets() {
-		if r.targetAt(i).State == saltpeter.Waiting {
-			a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, reason))
+		if r.targetAt(i).State == model.Waiting {
+			a.endTarget(r, i, notStartedResult(model.ReasonCanceled, reason))
 		}
 	}
 	a.finishRunIfDone(r)

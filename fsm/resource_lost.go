@@ -3,8 +3,8 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A lost machine may still be running the command, so it keeps its resource slots until its result arrives, it is known
@@ -15,7 +15,7 @@ import (
 // reconnected holds them as a running one does.
 func (s *state) mustKeepLostSlots(r *run, i uint32, nowMillis int64) bool {
 	t := r.targetAt(i)
-	isSilent := t.State == saltpeter.Lost && !t.hasFlag(flagReconnected) && t.endReason() != saltpeter.ReasonRestored
+	isSilent := t.State == model.Lost && !t.hasFlag(flagReconnected) && t.endReason() != model.ReasonRestored
 	return isSilent && s.keepsSlotsOfLostMachines() && len(s.resourcesOf(r)) > 0 && s.mayStillRun(r, t, nowMillis)
 }
 
@@ -45,7 +45,7 @@ func (a *applier) updateLostHolder(r *run, i uint32) {
 }
 
 // findExpiredLostHolders returns the lost targets that hold slots, and no longer must at nowMillis.
-func (s *state) findExpiredLostHolders(nowMillis int64) (expired []saltpeter.TargetRef) {
+func (s *state) findExpiredLostHolders(nowMillis int64) (expired []model.TargetRef) {
 	for _, num := range s.lostHolderRuns.Keys() {
 		r, _ := s.runs.Get(num)
 		for _, i := range r.LostHolders {

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newLostHolder returns a lost target of the job "holder", and a run of the job "j" that needs the same slot.
-func newLostHolder(t *testing.T, timeout time.Duration) (h *harness, lost saltpeter.TargetRef, waiting uint64) {
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+func newLostHolder(t *testing.T, timeout time.Duration) (h *harness, lost model.TargetRef, waiting uint64) {
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
 	holder, j := testJob("holder"), testJob("j")
 	holder.Uses = []string{"db"}
 	holder.Timeout = timeout
@@ -35,15 +35,15 @@ func (h *harness) retainIfDue(isClockSuspect bool) {
 func TestLostMachineKeepsSlotUntilCommandIsOver(t *testing.T) {
 	tests := []struct {
 		name string
-		end  func(*harness, saltpeter.TargetRef)
+		end  func(*harness, model.TargetRef)
 	}{
-		{"result", func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, resultUpdate(1, 0)) }},
-		{"reboot", func(h *harness, ref saltpeter.TargetRef) { h.endByReboot(ref, saltpeter.Lost) }},
-		{"kill", func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }},
-		{"kill of the machine", func(h *harness, ref saltpeter.TargetRef) {
+		{"result", func(h *harness, ref model.TargetRef) { h.report(ref, 1, resultUpdate(1, 0)) }},
+		{"reboot", func(h *harness, ref model.TargetRef) { h.endByReboot(ref, model.Lost) }},
+		{"kill", func(h *harness, ref model.TargetRef) { h.apply(&Kill{Run: ref.Run}) }},
+		{"kill of the machine", func(h *harness, ref model.TargetRef) {
 			h.apply(&Kill{Run: ref.Run, Machines: []string{"m1"}})
 		}},
-		{"timeout", func(h *harness, _ saltpeter.TargetRef) {
+		{"timeout", func(h *harness, _ model.TargetRef) {
 			h.now += 2 * time.Minute.Milliseconds()
 			h.retainIfDue(false)
 		}},
@@ -74,7 +74,7 @@ func TestLostMachineKeepsSlotUntilCommandIsOver(t *testing.T) {
 func TestLostMachineKeepsSlotWhenItReturnsAndFallsSilentAgain(t *testing.T) {
 	h, lost, waiting := newLostHolder(t, time.Hour)
 
-	h.report(lost, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(lost, 1, model.Update{Kind: model.UpdateStarted})
 	if use := h.store.View().Resources()[0]; !h.target(lost).Back || use.Used != 1 {
 		t.Fatalf("usage = %+v, want one slot for the machine that is back", use)
 	}
@@ -109,7 +109,7 @@ func TestLostHolderIsKeptAndCheckedForRebootAtAnyAge(t *testing.T) {
 	h.apply(&Retain{})
 
 	var checked []uint64
-	h.store.View().Doubtful(h.now-1000, func(r *saltpeter.Run) bool {
+	h.store.View().Doubtful(h.now-1000, func(r *model.Run) bool {
 		checked = append(checked, r.Num)
 		return true
 	})
@@ -121,7 +121,7 @@ func TestLostHolderIsKeptAndCheckedForRebootAtAnyAge(t *testing.T) {
 }
 
 func TestLostMachineStopsNoJobOnOtherMachines(t *testing.T) {
-	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	h := newDiskHarness(t, func(*model.Job) {})
 	h.endTargets(h.launchManually("holder", nil, "m1", "m2"), asLost, 0)
 	run := h.startOn(nil, "m1", "m2")
 
@@ -130,19 +130,19 @@ func TestLostMachineStopsNoJobOnOtherMachines(t *testing.T) {
 	if got, want := h.targetStates(run), []string{"m1 unreachable", "m2 ok"}; !slices.Equal(got, want) {
 		t.Errorf("machines = %q, want %q", got, want)
 	}
-	if text := h.target(saltpeter.TargetRef{Run: run}).Text; !strings.Contains(text, "spctl kill holder_") {
+	if text := h.target(model.TargetRef{Run: run}).Text; !strings.Contains(text, "spctl kill holder_") {
 		t.Errorf("the text %q doesn't say how to free the slot", text)
 	}
 }
 
 func TestRunThatWaitsForMachineEndsWhenItIsLost(t *testing.T) {
-	h := newDiskHarness(t, func(*saltpeter.Job) {})
+	h := newDiskHarness(t, func(*model.Job) {})
 	holder := h.launchManually("holder", nil, "m1")
 	run := h.startOn(nil, "m1")
 
 	h.endTargets(holder, asLost)
 
-	if !h.store.View().FindsPlace(run) || h.launchNext(run) != nil || h.run(run).State != saltpeter.RunFailed {
+	if !h.store.View().FindsPlace(run) || h.launchNext(run) != nil || h.run(run).State != model.RunFailed {
 		t.Errorf("the run is %s, want it failed without a launch", h.run(run).State)
 	}
 }

@@ -3,7 +3,7 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A run that needs a slot of a resource waits in a queue. There are two kinds of queue:
@@ -23,7 +23,7 @@ type resourceQueueEntry struct {
 	// rank and turn order a fleet-wide queue, lowest first. They are copies of the run's queueRank and queueTurn. Both
 	// are 0 in a per-machine queue.
 	rank int
-	turn saltpeter.LaunchID
+	turn model.LaunchID
 	// num is the number of the run.
 	num uint64
 }
@@ -60,7 +60,7 @@ func (s *state) queueForResources(r *run, firstTarget uint32) {
 		}
 		// Each waiting target joins the queue on its own machine, once its start delay (splay) is over.
 		for i := firstTarget; i < r.numTargetsPastSplayDelay(); i++ {
-			if t := r.targetAt(i); t.State == saltpeter.Waiting {
+			if t := r.targetAt(i); t.State == model.Waiting {
 				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machineName(), num: r.Num})
 			}
 		}
@@ -81,7 +81,7 @@ func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 func (s *state) updateFleetResourceQueues(r *run) {
 	resources := s.resourcesOf(r)
 	newRank := notQueued
-	var newTurn saltpeter.LaunchID
+	var newTurn model.LaunchID
 	if len(resources) > 0 && s.isWaitingForSlot(r) {
 		newRank = r.numTargetsHoldingSlots() + 1 // adding 1 keeps the rank above notQueued
 		newTurn = s.resourceQueueTieBreaker(r)
@@ -109,7 +109,7 @@ func (s *state) updateFleetResourceQueues(r *run) {
 
 // resourceQueueTieBreaker returns a sort key for the queued run r. The key breaks ties between runs that hold the same
 // number of resource slots. The lowest key goes first.
-func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
+func (s *state) resourceQueueTieBreaker(r *run) model.LaunchID {
 	// In clusters that haven't activated Rules5, the oldest run always goes first.
 	if !s.rulesActive(rotatesResourceQueues) {
 		return 0
@@ -120,12 +120,12 @@ func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	if len(r.Batches) > 0 {
 		return r.Batches[len(r.Batches)-1].Launch
 	}
-	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
+	return model.LaunchID(r.ClaimedMillis * 1000)
 }
 
 // isWaitingForSlot reports whether r has a target that would be launched if a resource slot were free.
 func (s *state) isWaitingForSlot(r *run) bool {
-	if r.State != saltpeter.RunRunning || r.Counts[saltpeter.Waiting] == 0 || !s.canLaunchNextBatch(r) {
+	if r.State != model.RunRunning || r.Counts[model.Waiting] == 0 || !s.canLaunchNextBatch(r) {
 		return false
 	}
 	// With start delays (splay), some waiting target's delay must be over.
@@ -135,8 +135,8 @@ func (s *state) isWaitingForSlot(r *run) bool {
 // canLaunchNextBatch reports whether the run can launch its next batch of machines. The answer depends on the progress
 // of the earlier batches.
 func (s *state) canLaunchNextBatch(r *run) bool {
-	launched := r.Counts[saltpeter.Launched] // launched, but without permission to start yet
-	running := r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
+	launched := r.Counts[model.Launched] // launched, but without permission to start yet
+	running := r.Counts[model.Granted] + r.Counts[model.Started]
 
 	// Some runs are launched in parts only because of start delays (splay) or scarce resource slots. Their earlier
 	// commands may keep running. That needs the wrapper: without it, the leader tracks only one launch at a time.

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job can use resources, each of which has a limited number of slots, either fleet-wide or per machine. A target
@@ -46,13 +46,13 @@ func (s *state) isPerMachineResource(resource string) bool {
 // holdsResourceSlots reports whether the target occupies resource slots, because its command may be running or about to
 // start. It doesn't cover run.LostHolders.
 func (t *target) holdsResourceSlots() bool {
-	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started ||
+	return t.State == model.Launched || t.State == model.Granted || t.State == model.Started ||
 		t.hasFlag(flagReconnected)
 }
 
 // numTargetsHoldingSlots returns how many of the run's targets hold resource slots.
 func (r *run) numTargetsHoldingSlots() int {
-	inProgress := r.Counts[saltpeter.Launched] + r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
+	inProgress := r.Counts[model.Launched] + r.Counts[model.Granted] + r.Counts[model.Started]
 	reconnected := r.Backs // lost machines that came back with the command still running
 	return int(inProgress) + reconnected + len(r.LostHolders)
 }
@@ -65,7 +65,7 @@ func (s *state) resourcesOf(r *run) []string {
 	}
 	def := s.definitionByDigest(r.Digest)
 	uses := def.job.Uses
-	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
+	if _, limitsEveryJob := limits[model.AllJobsResource]; limitsEveryJob {
 		uses = def.usesWithEveryJob // job.Uses plus AllJobsResource; nil for a one-off job
 	}
 
@@ -142,7 +142,7 @@ func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 
 // updateResourceUsage updates the slot counts and queues of shared resources after the target t has changed. oldState
 // is the target's previous state, and wasHolding says whether the target held any slots before the change.
-func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, wasHolding bool) {
+func (a *applier) updateResourceUsage(r *run, t *target, oldState model.TargetState, wasHolding bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return
 	}
@@ -156,8 +156,8 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 		a.s.addSlotsInUse(r, t, -1)
 	}
 
-	wasWaiting := oldState == saltpeter.Waiting
-	if wasWaiting && t.State != saltpeter.Waiting {
+	wasWaiting := oldState == model.Waiting
+	if wasWaiting && t.State != model.Waiting {
 		a.s.removeFromPerMachineQueues(r, t)
 	}
 	wasInFleetQueues := r.queueRank != notQueued

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
@@ -24,7 +24,7 @@ type fakeLeader struct {
 
 // launchedTarget is a target that was launched and has not ended yet.
 type launchedTarget struct {
-	launch  *saltpeter.Launch
+	launch  *model.Launch
 	index   int
 	granted bool
 }
@@ -51,7 +51,7 @@ func (ld *fakeLeader) driveChangedRun() {
 	delete(ld.changedRuns, num)
 	splay := ld.run(num).Splay
 	isDue := splay != nil && splay.NextMillis != 0 && splay.NextMillis <= ld.now
-	if !ld.store.View().FindsPlace(num) && !(isDue && ld.run(num).Counts[saltpeter.Launched] == 0) {
+	if !ld.store.View().FindsPlace(num) && !(isDue && ld.run(num).Counts[model.Launched] == 0) {
 		return
 	}
 	result, ok := ld.applyAsLeader(&LaunchBatch{Run: num, Batch: len(ld.run(num).Batches)}).(BatchLaunched)
@@ -65,8 +65,8 @@ func (ld *fakeLeader) driveChangedRun() {
 
 // awaitSplay advances the clock to the end of the next splay delay, if there is one, and wakes that run.
 func (ld *fakeLeader) awaitSplay() {
-	var next *saltpeter.Run
-	ld.store.View().Unfinished(func(r *saltpeter.Run) bool {
+	var next *model.Run
+	ld.store.View().Unfinished(func(r *model.Run) bool {
 		if r.Splay != nil && r.Splay.NextMillis != 0 && (next == nil || r.Splay.NextMillis < next.Splay.NextMillis) {
 			next = r
 		}
@@ -82,7 +82,7 @@ func (ld *fakeLeader) awaitSplay() {
 func (ld *fakeLeader) advanceTarget() {
 	if ld.rnd.IntN(15) == 0 {
 		for _, num := range ld.store.state.unfinished.Keys() {
-			if r := ld.run(num); r.Counts.Unfinished() == int(r.Counts[saltpeter.Waiting]) {
+			if r := ld.run(num); r.Counts.Unfinished() == int(r.Counts[model.Waiting]) {
 				ld.applyAsLeader(&Kill{Run: num})
 				return
 			}
@@ -99,25 +99,25 @@ func (ld *fakeLeader) advanceTarget() {
 	if ld.rnd.IntN(5) == 0 {
 		ld.applyAsLeader(&EndTargets{
 			Run:  ref.Run,
-			Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}},
+			Ends: []model.TargetEnd{{Target: ref.Target, From: model.Granted, State: model.Lost}},
 		})
 		return // it holds its slots until it reports
 	}
-	ld.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
+	ld.report(ref, 1, model.Update{Kind: model.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
 	ld.inFlight = slices.Delete(ld.inFlight, i, i+1)
 }
 
 // Every waiting run eventually gets its resource slots, and no limit is exceeded, regardless of the order of events.
 func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
-	limits := map[string]saltpeter.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
+	limits := map[string]model.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
 	for seed := range testenv.Seeds(150, 1000) {
 		ld := newFakeLeader(t, seed, NewestRules())
-		settings := saltpeter.DefaultSettings()
+		settings := model.DefaultSettings()
 		settings.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
-			settings.Resources[saltpeter.AllJobsResource] = saltpeter.Resource{Most: 4}
+			settings.Resources[model.AllJobsResource] = model.Resource{Most: 4}
 		}
-		var jobs []*saltpeter.Job
+		var jobs []*model.Job
 		for i := range 8 {
 			j := testJob(fmt.Sprint("j", i))
 			for _, name := range []string{"db", "disk", "licence"} {
@@ -147,7 +147,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			}
 			// Runs on named machines have conflicting orders.
 			ld.rnd.Shuffle(len(machines), func(a, b int) { machines[a], machines[b] = machines[b], machines[a] })
-			request := saltpeter.StartRequest{Job: j.Name, Key: j.Name, Machines: machines}
+			request := model.StartRequest{Job: j.Name, Key: j.Name, Machines: machines}
 			ld.resolveTo(ld.apply(&StartRun{Request: request}).(RunStarted).Run, machines...)
 		}
 
@@ -189,8 +189,8 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 // can't starve a small one.
 func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	ld := newFakeLeader(t, 1, NewestRules())
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 2}}
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"db": {Most: 2}}
 	big, small := testJob("big"), testJob("small")
 	big.Uses, small.Uses = []string{"db"}, []string{"db"}
 	ld.configure(settings, big, small)
@@ -213,7 +213,7 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 		t.Error("the free slot did not go to the run with the fewest slots")
 	}
 
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 4}}
+	settings.Resources = map[string]model.Resource{"db": {Most: 4}}
 	clear(ld.changedRuns)
 	ld.configure(settings, big, small)
 	if !ld.changedRuns[first] || !ld.changedRuns[second] || !ld.store.View().FindsPlace(first) {
@@ -224,10 +224,10 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 // A per-machine slot goes to the oldest run, however many slots that run holds on other machines.
 func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
 	ld := newFakeLeader(t, 1, NewestRules())
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"disk": {Most: 1, Each: true}}
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"disk": {Most: 1, Each: true}}
 	holder, older, newer := testJob("holder"), testJob("older"), testJob("newer")
-	for _, j := range []*saltpeter.Job{holder, older, newer} {
+	for _, j := range []*model.Job{holder, older, newer} {
 		j.Uses = []string{"disk"}
 	}
 	ld.configure(settings, holder, newer, older) // sorted by name
@@ -265,9 +265,9 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 	cost := func(runs int) int {
 		h := newHarness(t)
 		h.skipChecks = true
-		settings := saltpeter.DefaultSettings()
-		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 3}}
-		var jobs []*saltpeter.Job
+		settings := model.DefaultSettings()
+		settings.Resources = map[string]model.Resource{"db": {Most: 3}}
+		var jobs []*model.Job
 		for i := range runs {
 			j := testJob(fmt.Sprintf("j%04d", i))
 			j.Uses = []string{"db"}

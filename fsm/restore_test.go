@@ -9,9 +9,9 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -58,7 +58,7 @@ func (h *harness) restore(id string, parts []RestorePart) any {
 }
 
 // readOutput returns a target's output, using the key that the replicated state has for it.
-func (h *harness) readOutput(ref saltpeter.TargetRef) string {
+func (h *harness) readOutput(ref model.TargetRef) string {
 	h.t.Helper()
 	key, ok := h.store.View().OutputKey(ref)
 	if !ok {
@@ -77,10 +77,10 @@ func (h *harness) readOutput(ref saltpeter.TargetRef) string {
 // targets of runs 1 and 2.
 func newHarnessWithBackup(
 	t *testing.T, withOutput bool,
-) (h *harness, parts []RestorePart, finished, running saltpeter.TargetRef) {
+) (h *harness, parts []RestorePart, finished, running model.TargetRef) {
 	h = newHarness(t)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
-	h.configure(saltpeter.DefaultSettings(), testJob("a"), testJob("b"))
+	h.configure(model.DefaultSettings(), testJob("a"), testJob("b"))
 	_, launchA := h.launchRun("a", t0+1, "m1")
 	_, launchB := h.launchRun("b", t0+1, "m1", "m2")
 	finished, running = targetRef(launchA, 0), targetRef(launchB, 0)
@@ -117,34 +117,34 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 		t.Error("a run from after the backup or an unfinished run remains")
 	}
 	for i := range uint32(2) {
-		tgt := h.target(saltpeter.TargetRef{Run: running.Run, Target: i})
-		if tgt.State != saltpeter.Lost || tgt.Code != 253 || !tgt.Presumed || tgt.Text != "restored" {
+		tgt := h.target(model.TargetRef{Run: running.Run, Target: i})
+		if tgt.State != model.Lost || tgt.Code != 253 || !tgt.Presumed || tgt.Text != "restored" {
 			t.Errorf("target %d = %+v, want it assumed lost with code 253 and text \"restored\"", i, tgt)
 		}
 	}
-	if tgt := h.target(finished); tgt.State != saltpeter.OK || tgt.Presumed {
+	if tgt := h.target(finished); tgt.State != model.OK || tgt.Presumed {
 		t.Errorf("finished target = %+v, want it confirmed ok", tgt)
 	}
 	if a, b := h.readOutput(finished), h.readOutput(running); a != "all of a" || b != "b's beginning, " {
 		t.Errorf("outputs = %q, %q; want them as in the backup", a, b)
 	}
-	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != saltpeter.ScopeAll || !ws[0].ActiveAt(h.now) {
+	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != model.ScopeAll || !ws[0].ActiveAt(h.now) {
 		t.Errorf("windows = %+v, want one active global maintenance", ws)
 	}
 
 	status, _ := v.Job("a")
-	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != saltpeter.ClaimDecided {
+	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != model.ClaimDecided {
 		t.Errorf("mark = %d, want the restore time, with earlier ticks already decided", status.Mark)
 	}
 
-	if res := h.claim("a", h.now/1000+1); res.Outcome == saltpeter.ClaimRun {
+	if res := h.claim("a", h.now/1000+1); res.Outcome == model.ClaimRun {
 		t.Error("a run was claimed during the maintenance after a restore")
 	}
 }
 
 func TestRestoreDoesNotCountFailureTwice(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		_, launch := h.launchRun("j", t0+1, "m1")
 		parts := h.takeBackup(false)
 		h.endTargets(launch, 1)
@@ -169,14 +169,14 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 			t.Fatalf("response = %+v, want Next = 2 and no refusal", resp)
 		}
 
-		skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
+		skip := model.Update{Kind: model.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
 		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 ||
 			!resp.Done {
 			t.Fatalf("response = %+v, want Next = 5 and Done", resp)
 		}
 
 		tgt := h.target(running)
-		if tgt.State != saltpeter.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
+		if tgt.State != model.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
 			t.Errorf("target = %+v, want the assumed result replaced by a failure with code 7", tgt)
 		}
 
@@ -229,7 +229,7 @@ func TestRestoreMarksRunsWhoseOutputIsMissing(t *testing.T) {
 
 	for _, v := range []*View{h.store.View(), h.reloadedView(t)} {
 		var got []uint64
-		v.FindRuns(saltpeter.RunFilter{OutputDropped: true}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		v.FindRuns(model.RunFilter{OutputDropped: true}, func(r *model.Run, _ *model.Target) bool {
 			got = append(got, r.Num)
 			return true
 		})
@@ -248,13 +248,13 @@ func TestRestoreTwice(t *testing.T) {
 	if again := h.apply(&Restore{ID: "r1", Parts: len(parts)}); again != first {
 		t.Errorf("repeated Restore = %+v, want the first result", again)
 	}
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	h.apply(&LiftWindow{Scope: model.ScopeAll})
 	r, _ := h.launchRun("a", h.now/1000+5, "m1")
 	second, ok := h.restore("r2", parts).(Restored)
 	if !ok || second.Epoch != first.Epoch+1 {
 		t.Fatalf("second restore = %+v, want the next epoch", second)
 	}
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	h.apply(&LiftWindow{Scope: model.ScopeAll})
 	if r2, _ := h.launchRun("a", h.now/1000+10, "m1"); r2.Num <= r.Num {
 		t.Errorf("new run number = %d, want it greater than %d", r2.Num, r.Num)
 	}
@@ -282,20 +282,20 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		}
 	}
 
-	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
-	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindSnapshot}), saltpeter.CodeConflict)
-	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), model.CodeConflict)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindSnapshot}), model.CodeConflict)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), model.CodeInvalid)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}),
-		saltpeter.CodeInvalid)
+		model.CodeInvalid)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1})}),
-		saltpeter.CodeInvalid)
-	mustReject(t, h.restore("short", parts[:len(parts)-1]), saltpeter.CodeInvalid)
+		model.CodeInvalid)
+	mustReject(t, h.restore("short", parts[:len(parts)-1]), model.CodeInvalid)
 	assertUnchanged("a record that is not whole")
 
 	foreign := newHarness(t)
 	mustAccept(t, foreign.apply(&InitCluster{ClusterID: "another"}))
 	foreignParts := foreign.takeBackup(true)
-	mustReject(t, h.restore("foreign", foreignParts), saltpeter.CodeConflict)
+	mustReject(t, h.restore("foreign", foreignParts), model.CodeConflict)
 	assertUnchanged("a foreign record")
 
 	for _, p := range foreignParts {
@@ -321,7 +321,7 @@ func TestRestoreDiscardsAbandonedRestore(t *testing.T) {
 	if n := h.store.Output().Usage().Keys; n != 2 {
 		t.Errorf("%d output keys remain, want 2", n)
 	}
-	mustReject(t, h.apply(&Restore{ID: "given up", Parts: 1}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Restore{ID: "given up", Parts: 1}), model.CodeConflict)
 }
 
 // Retention deletes the parts of an abandoned restore after an hour, even if no other restore follows.
@@ -343,7 +343,7 @@ func TestAbandonedRestoreExpiresAfterOneHour(t *testing.T) {
 	}
 	last := parts[len(parts)-1]
 	last.ID = "broken off"
-	mustReject(t, h.apply(&last), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&last), model.CodeConflict)
 }
 
 // A restore that was requested before another restore completed can't be resumed or restarted afterward.
@@ -366,9 +366,9 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 
 	before := comparableState()
 	for i := range late {
-		mustReject(t, h.apply(&late[i]), saltpeter.CodeConflict)
+		mustReject(t, h.apply(&late[i]), model.CodeConflict)
 	}
-	mustReject(t, h.apply(&Restore{ID: "late", Parts: len(late)}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Restore{ID: "late", Parts: len(late)}), model.CodeConflict)
 	if n := h.store.Output().Usage().Keys; n != 2 || h.readOutput(finished) != "all of a" ||
 		h.store.View().Epoch() != 2 {
 		t.Errorf("got %d output keys, epoch %d; want 2, 2 and the output intact", n, h.store.View().Epoch())

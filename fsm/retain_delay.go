@@ -3,7 +3,7 @@ package fsm
 import (
 	"math"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Lowering a limit such as history_age deletes history for good. A lowered limit therefore takes effect only after the
@@ -48,13 +48,13 @@ func (l retentionLimits) fieldwiseMax(other retentionLimits) retentionLimits {
 func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.fieldwiseMax(other) != l }
 
 // retentionLimitsOf returns the history limits that the settings specify.
-func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
+func (s *state) retentionLimitsOf(settings model.Settings) retentionLimits {
 	// By default, a month of runs is kept, and the output limit grows with the disks. Clusters that haven't activated
 	// Rules4 have lower, fixed defaults.
 	byDisk := false
 	if s.rulesActive(keepsMonthOfHistory) {
 		settings = settings.WithMonthOfHistory()
-		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
+		byDisk = settings.OutputTotal == model.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
 	}
 	return retentionLimits{
 		AgeMillis: settings.HistoryAge.Milliseconds(),
@@ -68,7 +68,7 @@ func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 
 // applyHistoryLimitChange updates the history limits after the settings have changed. A lowered limit takes effect only
 // after history_delay.
-func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
+func (a *applier) applyHistoryLimitChange(old model.Settings) {
 	s := a.s
 	// Clusters that haven't activated Rules5 apply all limits at once.
 	if !s.rulesActive(delaysDeletion) {

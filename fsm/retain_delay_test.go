@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 )
 
 // advanceTime advances the clock and the retention clock by d, with a retention round every ten minutes.
@@ -23,16 +23,16 @@ func (h *harness) storedHistory() DeletionEstimate {
 	return DeletionEstimate{Runs: len(h.keptRuns()), Output: h.store.View().OutputBytes()}
 }
 
-var limitReductions = map[string]func(*saltpeter.Settings){
-	"history_age":     func(s *saltpeter.Settings) { s.HistoryAge = time.Hour },
-	"history_runs":    func(s *saltpeter.Settings) { s.HistoryRuns = 2 },
-	"history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 5 },
-	"output_total":    func(s *saltpeter.Settings) { s.OutputTotal = 4500 },
+var limitReductions = map[string]func(*model.Settings){
+	"history_age":     func(s *model.Settings) { s.HistoryAge = time.Hour },
+	"history_runs":    func(s *model.Settings) { s.HistoryRuns = 2 },
+	"history_targets": func(s *model.Settings) { s.HistoryTargets = 5 },
+	"output_total":    func(s *model.Settings) { s.OutputTotal = 4500 },
 }
 
 // fillHistory stores ten runs with output, which end two hours before it returns.
 func (h *harness) fillHistory() {
-	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("j"))
+	h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("j"))
 	for range 10 {
 		h.runWithOutput("j", 1000, 0)
 	}
@@ -64,14 +64,14 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
 		h := newHarness(t)
 		h.skipChecks, h.store.state.runs.runPackingConfig = true, defaultRunPackingConfig(nil)
-		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
+		h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
 			h.endAll(h.launchNext(h.resolveTo(h.startManually("narrow", nil), "m1")), 0)
 		}
 		for range runs / 10 {
 			h.endAll(h.launchNext(h.resolveTo(h.startManually("wide", nil), "a", "b", "c", "d", "e")), 0)
 		}
-		lower := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = runs })
+		lower := settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = runs })
 		if got := h.store.View().EstimateDeletion(lower, h.now); got.Runs != runs/2 {
 			t.Errorf("estimated %+v, want %d of the narrow runs", got, runs/2)
 		}
@@ -85,7 +85,7 @@ func TestLoweredLimitCanBeReverted(t *testing.T) {
 		before := h.storedHistory()
 		h.configure(settingsWithLimits(lower), testJob("j"))
 		h.advanceTime(30 * time.Minute)
-		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("j"))
+		h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("j"))
 		ends := h.store.View().DeletionDelayEndMillis()
 		h.advanceTime(2 * time.Hour)
 		if got := h.storedHistory(); got != before || ends != 0 {
@@ -105,7 +105,7 @@ func TestOnlyLoweringRestartsDelay(t *testing.T) {
 		if step.restarts {
 			want = h.now + hourMillis
 		}
-		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
+		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
 		if got := h.store.View().DeletionDelayEndMillis(); got != want {
 			t.Errorf("history_runs: %d: the delay ends at %d, want %d", step.runs, got, want)
 		}
@@ -115,11 +115,11 @@ func TestOnlyLoweringRestartsDelay(t *testing.T) {
 
 func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }), testJob("j"))
+		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 1 }), testJob("j"))
 		h.runToEnd("j", 0)
 		h.runToEnd("j", 0)
 		h.apply(&Retain{})
-		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
+		h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 100 }), testJob("j"))
 		if got := h.store.View().DroppedEarly(); got != uint64(boolToInt(!isRules5)) {
 			t.Errorf("DroppedEarly() = %d, want 0 under Rules5 and 1 before", got)
 		}
@@ -158,8 +158,8 @@ func TestNewestFailureKeepsOutputAboveTotal(t *testing.T) {
 }
 
 func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
-	keepRuns := func(n int) saltpeter.Settings {
-		return settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = n })
+	keepRuns := func(n int) model.Settings {
+		return settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = n })
 	}
 	for pushed, wantDeleted := range map[bool]int{false: 8, true: 3} {
 		h := newHarness(t)

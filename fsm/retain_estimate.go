@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Before users lower a history limit, they are told roughly how much history that would delete. The history can hold
@@ -22,7 +22,7 @@ type DeletionEstimate struct {
 
 // EstimateDeletion estimates how much additional history would be deleted at nowMillis if newSettings replaced the
 // active limits. It reads a few runs of each job, plus about maxSamples others.
-func (v *View) EstimateDeletion(newSettings saltpeter.Settings, nowMillis int64) DeletionEstimate {
+func (v *View) EstimateDeletion(newSettings model.Settings, nowMillis int64) DeletionEstimate {
 	limits := v.s.retentionLimitsOf(newSettings)
 	if !limits.isLowerThan(v.s.activeLimits) {
 		return DeletionEstimate{}

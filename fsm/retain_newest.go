@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // When the stored output exceeds its limit, the Retain command deletes the output of old runs. Users are most likely to
@@ -63,7 +63,7 @@ func (rt *retentionRound) enforceOutputLimit() (more bool) {
 
 	// Step 3: Delete protected output too. Successful runs go first.
 	canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exemptRunNum }
-	isDroppableSuccess := func(r *run) bool { return canDrop(r) && r.State == saltpeter.RunOK }
+	isDroppableSuccess := func(r *run) bool { return canDrop(r) && r.State == model.RunOK }
 	if more := rt.dropOldestOutput(isDroppableSuccess); more {
 		return true
 	}

@@ -4,16 +4,16 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // startWithOutput starts a run on one machine that prints the given number of bytes and keeps running.
-func (h *harness) startWithOutput(job string, bytes int) saltpeter.TargetRef {
+func (h *harness) startWithOutput(job string, bytes int) model.TargetRef {
 	h.t.Helper()
 	h.now += 1000
 	_, launch := h.launchRun(job, h.now/1000, "m")
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, bytes)})
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: make([]byte, bytes)})
 	return targetRef(launch, 0)
 }
 
@@ -33,7 +33,7 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 	h.assertKeptRuns(runs...)
 	var got []uint64
 	for _, num := range runs {
-		ref := saltpeter.TargetRef{Run: num}
+		ref := model.TargetRef{Run: num}
 		_, stored := h.store.Output().Stat(outputKeyOf(ref))
 		if t := h.target(ref); stored != (t.Stored > 0) || (!stored && (t.LeftOut == 0 || !h.run(num).OutputDropped)) {
 			h.t.Fatalf("run %d: output stored = %t, inconsistent with its target %+v", num, stored, t)
@@ -49,7 +49,7 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 
 func newHarnessWithOutputTotal(t *testing.T, total int64) *harness {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = total }), testJob("chatty"),
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.OutputTotal = total }), testJob("chatty"),
 		testJob("flood"), testJob("quiet"))
 	return h
 }

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // settingsWithLimits returns settings in which history is effectively unlimited, except for the limits that change
 // sets.
-func settingsWithLimits(change func(*saltpeter.Settings)) saltpeter.Settings {
-	settings := saltpeter.DefaultSettings()
+func settingsWithLimits(change func(*model.Settings)) model.Settings {
+	settings := model.DefaultSettings()
 	settings.HistoryRuns = 1 << 30
 	settings.HistoryTargets = 1 << 30
 	settings.OutputTotal = 1 << 40
@@ -46,7 +46,7 @@ const hourMillis = 3600 * 1000
 
 func TestRetainEnforcesRunsPerJob(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 3 }), testJob("a"), testJob("b"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 3 }), testJob("a"), testJob("b"))
 
 	ok, fail := h.runToEnd("a", 0), h.runToEnd("a", 1)
 	nums := []uint64{ok, fail}
@@ -75,7 +75,7 @@ func TestRetainEnforcesRunsPerJob(t *testing.T) {
 
 func TestRetainEnforcesHistoryAge(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
 	first := h.runToEnd("a", 0)
 	second := h.runToEnd("a", 0)
 	last := h.runToEnd("a", 0)
@@ -93,7 +93,7 @@ func TestRetainEnforcesHistoryAge(t *testing.T) {
 // A removed job's definition is deleted along with its runs, because it may contain a secret.
 func TestRetainDeletesRemovedJob(t *testing.T) {
 	h := newHarness(t)
-	settings := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 2 * time.Hour })
+	settings := settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 2 * time.Hour })
 	h.configure(settings, testJob("a"), testJob("b"))
 	h.runToEnd("a", 0)
 	h.runToEnd("a", 1)
@@ -115,10 +115,10 @@ func TestRetainDeletesRemovedJob(t *testing.T) {
 func TestFutureRunDoesNotBlockRetention(t *testing.T) {
 	tests := []struct {
 		name  string
-		limit func(*saltpeter.Settings)
+		limit func(*model.Settings)
 	}{
-		{"by age", func(s *saltpeter.Settings) { s.HistoryAge = 10 * time.Hour }},
-		{"by number", func(s *saltpeter.Settings) { s.HistoryRuns = 10 }},
+		{"by age", func(s *model.Settings) { s.HistoryAge = 10 * time.Hour }},
+		{"by number", func(s *model.Settings) { s.HistoryRuns = 10 }},
 	}
 
 	for _, test := range tests {
@@ -149,7 +149,7 @@ func TestFutureRunDoesNotBlockRetention(t *testing.T) {
 
 func TestRetainKeepsAssumedResultsForOneDay(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 0 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 0 }), testJob("a"))
 	h.now += 1000
 	r, launch := h.launchRun("a", h.now/1000, "m")
 	h.requestGrant(launch, 0, 1)
@@ -166,7 +166,7 @@ func TestRetainKeepsAssumedResultsForOneDay(t *testing.T) {
 // A machine that never got a grant can't send a late result, so its run is not kept longer than others.
 func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 3 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 3 }), testJob("a"))
 	for range 10 {
 		h.now += 1000
 		num := h.claim("a", h.now/1000).Run
@@ -177,7 +177,7 @@ func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 		h.requestGrant(launch, 0, 1)
 		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 		h.applyAsLeader(&EndTargets{
-			Run: num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Launched, State: saltpeter.Unreachable}},
+			Run: num, Ends: []model.TargetEnd{{Target: 2, From: model.Launched, State: model.Unreachable}},
 		})
 	}
 	h.now += 2 * hourMillis
@@ -188,12 +188,12 @@ func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 	tests := []struct {
 		name  string
-		limit func(*saltpeter.Settings)
+		limit func(*model.Settings)
 		kept  []uint64
 	}{
-		{"targets", func(s *saltpeter.Settings) { s.HistoryTargets = 3 }, []uint64{1, 4, 5}},
-		{"almost", func(s *saltpeter.Settings) { s.HistoryTargets = 1 }, []uint64{5}},
-		{"nothing", func(s *saltpeter.Settings) { s.HistoryTargets = 0 }, nil},
+		{"targets", func(s *model.Settings) { s.HistoryTargets = 3 }, []uint64{1, 4, 5}},
+		{"almost", func(s *model.Settings) { s.HistoryTargets = 1 }, []uint64{5}},
+		{"nothing", func(s *model.Settings) { s.HistoryTargets = 0 }, nil},
 	}
 
 	for _, test := range tests {
@@ -213,7 +213,7 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 					res, h.store.View().DroppedEarly())
 			}
 			h.assertKeptRuns(test.kept...)
-			if stat, ok := h.store.Output().Stat(outputKeyOf(saltpeter.TargetRef{Run: 2})); ok {
+			if stat, ok := h.store.Output().Stat(outputKeyOf(model.TargetRef{Run: 2})); ok {
 				t.Fatalf("the output of a deleted run is still stored: %+v", stat)
 			}
 		})
@@ -225,14 +225,14 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("a")
 	j.AllowOverlap = true
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) {
+	h.configure(settingsWithLimits(func(s *model.Settings) {
 		s.HistoryTargets = 0
 		s.HistoryAge = 0
 		s.HistoryRuns = 0
 	}), j)
 
 	claimed := h.claim("a", t0)
-	if claimed.Outcome == saltpeter.ClaimRun {
+	if claimed.Outcome == model.ClaimRun {
 		t.Fatal("the tick at which the job was committed was claimed as a run")
 	}
 
@@ -242,10 +242,10 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 	reconnected, launch := h.launchRun("a", h.now/1000, "m")
 	h.requestGrant(launch, 0, 1)
 	h.markLost(targetRef(launch, 0))
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 	futureRun := h.runToEnd("a", 0)
 	h.applyAsLeader(&PullMarks{To: h.now/1000 - 1})
-	killed := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
+	killed := h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
 	h.apply(&Kill{Run: killed.Run})
 	h.now += 48 * hourMillis
 	h.apply(&Retain{})
@@ -254,10 +254,10 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 
 func TestRetainCountsRunsWithoutTargets(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 2 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 2 }), testJob("a"))
 	for range 4 {
 		h.now += 1000
-		h.applyAsLeader(&EndRun{Run: h.claim("a", h.now/1000).Run, State: saltpeter.RunNoTargets})
+		h.applyAsLeader(&EndRun{Run: h.claim("a", h.now/1000).Run, State: model.RunNoTargets})
 	}
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 2 || got.Targets != 0 {
 		t.Fatalf("Retain = %+v, want 2 runs and 0 targets deleted", got)
@@ -267,7 +267,7 @@ func TestRetainCountsRunsWithoutTargets(t *testing.T) {
 
 func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 2 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 2 }), testJob("a"))
 
 	for range 3 {
 		h.runToEnd("a", 1)
@@ -295,7 +295,7 @@ func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 func TestRetainLimitsWorkPerRound(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("job-00000")
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), j)
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 100 }), j)
 
 	addFinishedRuns(h, 2*maxDropsPerRound, 2)
 	view := h.store.View()
@@ -319,7 +319,7 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 	}
 
 	n := 0
-	view.RunsOfJob(j.Name, 0, func(*saltpeter.Run) bool { n++; return true })
+	view.RunsOfJob(j.Name, 0, func(*model.Run) bool { n++; return true })
 	if n != 2*maxDropsPerRound {
 		t.Fatalf("the view has %d runs of the job, want 2*maxDropsPerRound", n)
 	}
@@ -328,7 +328,7 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 // The scan of jobs with too many runs resumes where the previous round stopped, so no job starves.
 func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
 
 	addFinishedRuns(h, 2, 1)
 	s := h.store.state
@@ -353,11 +353,11 @@ func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 
 func TestRetainAppliesLoweredRunLimit(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("a"))
+	h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("a"))
 	for range 5 {
 		h.runToEnd("a", 0)
 	}
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 2 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryRuns = 2 }), testJob("a"))
 	h.now += 2 * hourMillis
 	h.apply(&Retain{})
 	h.assertKeptRuns(4, 5)
@@ -366,7 +366,7 @@ func TestRetainAppliesLoweredRunLimit(t *testing.T) {
 // A view that was taken before a retention round still lists the deleted runs, in order.
 func TestViewKeepsDeletedRuns(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 3 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 3 }), testJob("a"))
 	h.runToEnd("a", 0)
 	for range 4 {
 		h.runToEnd("a", 1)
@@ -375,7 +375,7 @@ func TestViewKeepsDeletedRuns(t *testing.T) {
 	h.apply(&Retain{})
 	h.assertKeptRuns(1, 4, 5)
 	var got []uint64
-	v.RunsOfJob("a", 0, func(r *saltpeter.Run) bool {
+	v.RunsOfJob("a", 0, func(r *model.Run) bool {
 		got = append(got, r.Num)
 		return true
 	})
@@ -395,14 +395,14 @@ func (h *harness) checkRetention(clockSuspect bool) {
 // runs, maintenance windows or idempotency keys.
 func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 30 * 24 * time.Hour }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 30 * 24 * time.Hour }), testJob("a"))
 
-	deploy := &StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "deploy-7"}}
+	deploy := &StartRun{Request: model.StartRequest{Job: "a", Key: "deploy-7"}}
 	started := h.apply(deploy)
 	h.apply(&Kill{Run: 1})
 	h.runToEnd("a", 0)
 	h.runToEnd("a", 0)
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now + 3*hourMillis}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll, UntilMillis: h.now + 3*hourMillis}})
 	h.checkRetention(false)
 
 	correctTime := h.now
@@ -414,7 +414,7 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h.checkRetention(false)
 	h.assertKeptRuns(1, 2, 3)
 
-	if got := h.claim("a", h.now/1000); got.Skip != saltpeter.SkipMaintenance {
+	if got := h.claim("a", h.now/1000); got.Skip != model.SkipMaintenance {
 		t.Errorf("claim = %+v, want SkipMaintenance after the clock jump", got)
 	}
 
@@ -427,7 +427,7 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 // that is far behind moves it back by only one step.
 func TestRetentionClockAdvancesInSteps(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
 
 	old := h.runToEnd("a", 0)
 	newest := h.runToEnd("a", 0)
@@ -454,7 +454,7 @@ func TestRetentionClockAdvancesInSteps(t *testing.T) {
 
 func TestRetainEnforcesTotalsWithSuspectClock(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 2 }), testJob("a"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 2 }), testJob("a"))
 	for range 4 {
 		h.runToEnd("a", 1)
 	}
@@ -466,7 +466,7 @@ func TestRetainEnforcesTotalsWithSuspectClock(t *testing.T) {
 // while a job has too many runs.
 func TestRetainDue(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.HistoryRuns = 2
 	settings.HistoryDelay = time.Nanosecond
 	h.configure(settings, testJob("j"))
@@ -488,8 +488,8 @@ func TestRetainDue(t *testing.T) {
 		r, launch := h.launchRun("j", t0+1+i, "m")
 		h.requestGrant(launch, 0, 1)
 		h.report(targetRef(launch, 0), 1,
-			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
-		if h.run(r.Num).State != saltpeter.RunOK {
+			model.Update{Kind: model.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
+		if h.run(r.Num).State != model.RunOK {
 			t.Fatal("the run did not end ok")
 		}
 	}
@@ -499,10 +499,10 @@ func TestRetainDue(t *testing.T) {
 
 	tests := []struct {
 		name   string
-		change func(*saltpeter.Settings)
+		change func(*model.Settings)
 	}{
-		{"output_total", func(s *saltpeter.Settings) { s.OutputTotal = 1000 }},
-		{"history_targets", func(s *saltpeter.Settings) { s.HistoryTargets = 2 }},
+		{"output_total", func(s *model.Settings) { s.OutputTotal = 1000 }},
+		{"history_targets", func(s *model.Settings) { s.HistoryTargets = 2 }},
 	}
 
 	for _, test := range tests {
@@ -528,7 +528,7 @@ func TestRetainDue(t *testing.T) {
 func TestSmallDiskLowersOutputTotal(t *testing.T) {
 	for _, withRules3 := range []bool{false, true} {
 		h := newHarnessWithRules(t, noRules)
-		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("a"))
+		h.configure(settingsWithLimits(func(*model.Settings) {}), testJob("a"))
 		if withRules3 {
 			h.apply(&Rules3{})
 		}

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// A job can ask for its failed runs to be retried (see saltpeter.Retry). A retry is a new run on the machines that
+// A job can ask for its failed runs to be retried (see model.Retry). A retry is a new run on the machines that
 // failed. The failed run stores when its retry is due, and the leader proposes RetryRuns at that time. The state
 // machine decides exactly once whether the retry starts, so a change of leader neither loses nor repeats it.
 //
@@ -52,8 +52,8 @@ func (r *run) retryNumber() int {
 
 // mutableAttempt replaces r.Attempt with a copy that no view shares, and returns it. A run that has none yet is its own
 // first attempt.
-func (r *run) mutableAttempt() *saltpeter.Attempt {
-	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+func (r *run) mutableAttempt() *model.Attempt {
+	attempt := model.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
@@ -90,20 +90,20 @@ func (a *applier) handleDueRetry(r *run) {
 // createRetryRun creates a run that retries a failed run on the given machines. notRetried tallies the earlier results
 // of all other machines. The outcome of the retry includes those results.
 func (a *applier) createRetryRun(
-	j *job, def *saltpeter.Job, failed *run, machines []string, notRetried saltpeter.Counts,
+	j *job, def *model.Job, failed *run, machines []string, notRetried model.Counts,
 ) {
 	a.s.untrackRetry(failed)
 
 	retry := a.newRun(j, def, a.env.Tick())
 	retry.Machines = machines
 	retry.Parent = failed.ID
-	retry.Cause = saltpeter.CauseRetry
+	retry.Cause = model.CauseRetry
 	retry.Actor = a.env.Actor
 	retry.Origin = a.env.Origin
 	retry.Parameters = failed.Parameters
 	retry.Partial = failed.Partial
 	a.s.inheritTriggeringRun(retry, failed)
-	retry.Attempt = &saltpeter.Attempt{
+	retry.Attempt = &model.Attempt{
 		Number: failed.Attempt.Number + 1,
 		First:  failed.Attempt.First,
 		Whole:  failed.Attempt.Whole, // true if the first attempt was for all of the job's machines
@@ -146,7 +146,7 @@ const nothingToRetryText = "each of its machines has succeeded or failed in anot
 //
 // The reason becomes part of the replicated state. Some reasons therefore keep their old wording until all nodes are
 // upgraded.
-func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
+func (a *applier) retryCancelReason(j *job, def *model.Job, r *run, machines []string) string {
 	if len(machines) == 0 && a.s.otherRunsHandledAllFailures(r) {
 		return nothingToRetryText
 	}
@@ -170,7 +170,7 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 		return a.s.wordingForClusterVersion(noRetriesLeftText)
 	case skip.Reason != 0: // for example, a maintenance window or an overlapping run blocks the start
 		return skip.Detail
-	case len(machines) == 0 && r.State == saltpeter.RunFailed:
+	case len(machines) == 0 && r.State == model.RunFailed:
 		return a.s.wordingForClusterVersion(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxInMemoryTargets():
 		// Too many machine names are held by runs that have no targets yet.
@@ -184,13 +184,13 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 // its failed machines. Call it only after finding no machines to retry.
 func (s *state) otherRunsHandledAllFailures(r *run) bool {
 	switch r.State {
-	case saltpeter.RunFailed:
+	case model.RunFailed:
 		if s.usesStarts() {
 			return !r.hasUnresolvedFailure(s.failuresOf(r))
 		}
 		// Clusters that haven't activated Rules3 don't track failures, so they can't tell.
 		return s.rulesActive(tracksFailuresByMachine) && !s.hasConfirmedFailure(r.Job, r.Num)
-	case saltpeter.RunLaunchFailed:
+	case model.RunLaunchFailed:
 		// If r named no machines, the empty list means that the retry runs on all of them.
 		return len(r.Machines) > 0
 	default:
@@ -208,7 +208,7 @@ func (s *state) catchUpBlocksRetry(failedRun *run) (found bool) {
 
 	needsRetry := s.failuresOf(failedRun).isUnresolved
 	s.eachActiveRun(failedRun.Job, func(other *run) bool {
-		isUnfinishedCatchUp := other.Cause == saltpeter.CauseCatchUp && !other.State.Final()
+		isUnfinishedCatchUp := other.Cause == model.CauseCatchUp && !other.State.Final()
 		found = isUnfinishedCatchUp && slices.ContainsFunc(other.Machines, needsRetry)
 		return !found
 	})

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A failed run can be retried. The original run and its retries are called attempts, and are linked through
@@ -25,7 +25,7 @@ func (r *run) requestedMachines() []string {
 
 // retryPicksNewMachines reports whether a retry of r selects machines from scratch, instead of reusing the machines
 // that failed. That is the case if the job sets number_of_targets and no user named the machines.
-func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
+func (a *applier) retryPicksNewMachines(def *model.Job, r *run) bool {
 	// Clusters that haven't activated Rules3 always retry on the same machines.
 	if !a.s.rulesActive(retriesOnOtherMachines) {
 		return false
@@ -107,9 +107,9 @@ func (s *state) machinePenaltiesForRetry(retry *run, retryLost bool) map[string]
 			isStillRunning := t.hasFlag(flagReconnected)
 			mayBeRunning := t.hasFlag(flagAssumed) // the machine never reported, so the leader guessed its result
 			switch {
-			case t.State == saltpeter.OK, isStillRunning, mayBeRunning && !retryLost:
+			case t.State == model.OK, isStillRunning, mayBeRunning && !retryLost:
 				penalty[machine] = penaltyNeverPick
-			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
+			case t.State == model.Lost, t.State == model.Unreachable:
 				penalty[machine] += penaltyUnreachable
 			case t.State.Final() && !t.State.IsSkipped():
 				penalty[machine] += penaltyFailed
@@ -172,7 +172,7 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 			break
 		}
 		for i := range r.numTargets() {
-			if t := r.targetAt(i); t.State == saltpeter.OK {
+			if t := r.targetAt(i); t.State == model.OK {
 				machines = append(machines, t.machineName())
 			}
 		}

@@ -5,19 +5,19 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // subsetJob returns a job that runs on only numberOfTargets of its matching machines, and is retried without delay.
-func subsetJob(numberOfTargets, retries int, retryLost bool) *saltpeter.Job {
+func subsetJob(numberOfTargets, retries int, retryLost bool) *model.Job {
 	j := testJob("j")
-	j.NumberOfTargets, j.Retry = numberOfTargets, saltpeter.Retry{Times: retries, Lost: retryLost}
+	j.NumberOfTargets, j.Retry = numberOfTargets, model.Retry{Times: retries, Lost: retryLost}
 	return j
 }
 
 // retryOnMatched retries a run and lets the retry pick from matched, in that order. A "-" prefix marks a machine as
 // down. It returns the launch and the machines that were picked, or nil if nothing was launched.
-func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Launch, []string) {
+func (h *harness) retryOnMatched(num uint64, matched ...string) (*model.Launch, []string) {
 	h.t.Helper()
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 {
@@ -45,14 +45,14 @@ func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Laun
 // nothing refers to it.
 func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	h.configure(model.DefaultSettings(), retryingJob(1))
 	_, launch := h.launchRun("j", t0+1, "a")
 	changed := retryingJob(2)
-	h.configure(saltpeter.DefaultSettings(), changed)
-	h.configure(saltpeter.DefaultSettings(), testJob("other"))
-	h.configure(saltpeter.DefaultSettings(), testJob("another"))
+	h.configure(model.DefaultSettings(), changed)
+	h.configure(model.DefaultSettings(), testJob("other"))
+	h.configure(model.DefaultSettings(), testJob("another"))
 	h.endTargets(launch, 1)
-	if got := h.run(launch.Run); got.State != saltpeter.RunFailed ||
+	if got := h.run(launch.Run); got.State != model.RunFailed ||
 		got.Attempt.Dropped != "the job was removed" {
 		t.Errorf("run is %s with attempt %+v, want failed and the retry dropped for removal", got.State, got.Attempt)
 	}
@@ -60,7 +60,7 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 
 func TestRetryPicksNewMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 4, true))
+	h.configure(model.DefaultSettings(), subsetJob(1, 4, true))
 
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	steps := []struct {
@@ -87,7 +87,7 @@ func TestRetryPicksNewMachines(t *testing.T) {
 	}
 
 	h.endTargets(launch, 0)
-	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
+	if r := h.run(launch.Run); r.State != model.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
 		t.Errorf("run is %s (%s), want ok after 4 retries", r.State, r.Text)
 	}
 }
@@ -95,10 +95,10 @@ func TestRetryPicksNewMachines(t *testing.T) {
 // A retry does not pick a machine that has already succeeded, or where the command may still be running.
 func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(4, 2, false))
+	h.configure(model.DefaultSettings(), subsetJob(4, 2, false))
 	r, launch := h.launchRun("j", t0+1, "ok", "fails", "lost", "away")
 	h.endTargets(launch, 0, 1, asLost, asUnreachable)
-	lost := saltpeter.TargetRef{Run: r.Num, Target: 2}
+	lost := model.TargetRef{Run: r.Num, Target: 2}
 	launch, got := h.retryOnMatched(launch.Run, "ok", "lost", "fails", "away", "new")
 	if !slices.Equal(got, []string{"new", "fails"}) {
 		t.Fatalf("retry ran on %v, want [new fails]", got)
@@ -106,26 +106,26 @@ func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
 	// The lost machine reports a late success.
 	h.report(lost, 3, resultUpdate(1, 0))
 	h.endTargets(launch, 0, 0)
-	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
+	if r := h.run(launch.Run); r.State != model.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
 		t.Errorf("run is %s (%s), want 4 of 4 machines ok after a retry", r.State, r.Text)
 	}
 }
 
 func TestRetryFailsWhenNoMachineIsLeft(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(2, 1, false))
+	h.configure(model.DefaultSettings(), subsetJob(2, 1, false))
 	_, launch := h.launchRun("j", t0+1, "ok", "gone")
 	h.endTargets(launch, 0, 1)
 	if launch, _ := h.retryOnMatched(launch.Run, "ok"); launch != nil {
 		t.Errorf("retry launched on %v, want no launch", launch.Machines)
 	}
-	if r := h.store.View().newestRun("j"); r.State != saltpeter.RunFailed {
+	if r := h.store.View().newestRun("j"); r.State != model.RunFailed {
 		t.Errorf("run is %s (%s), want failed", r.State, r.Text)
 	}
 }
 
 // newestRun returns the job's newest run.
-func (v *View) newestRun(job string) *saltpeter.Run {
+func (v *View) newestRun(job string) *model.Run {
 	j, _ := v.s.jobs.Get(job)
 	r, _ := v.Run(j.Runs[len(j.Runs)-1])
 	return r
@@ -133,7 +133,7 @@ func (v *View) newestRun(job string) *saltpeter.Run {
 
 func TestRetryKeepsNamedMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 1, false))
+	h.configure(model.DefaultSettings(), subsetJob(1, 1, false))
 	launch := h.launchManually("j", []string{"a"})
 	h.endTargets(launch, 1)
 
@@ -163,7 +163,7 @@ func TestNoRetryReason(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), retryingJob(test.times))
+			h.configure(model.DefaultSettings(), retryingJob(test.times))
 
 			r, launch := h.launchRun("j", t0+1, []string{"a", "b", "c"}[:len(test.codes)]...)
 			if test.kill {
@@ -181,7 +181,7 @@ func TestNoRetryReason(t *testing.T) {
 		})
 	}
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	h.configure(model.DefaultSettings(), retryingJob(1))
 
 	_, launch := h.launchRun("j", t0+1, "a", "b")
 	h.endTargets(launch, 1, asLost)

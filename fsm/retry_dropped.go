@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // recordNoRetryReason records why a failed run won't be retried, so that users can see the reason. The reason goes into
@@ -13,8 +13,8 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	if !a.s.rulesActive(recordsNoRetryReason) {
 		return
 	}
-	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
-		r.State == saltpeter.RunKilled
+	unsuccessful := r.State == model.RunFailed || r.State == model.RunLaunchFailed ||
+		r.State == model.RunKilled
 	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
 	retriedOrPending := r.TriedAgain()
 	if !unsuccessful || retriedOrPending || hasReason {
@@ -36,7 +36,7 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 
 // noRetryReason returns the text that tells users why the failed run r is not retried. All nodes must store the same
 // text, so some of the wording depends on the cluster's version.
-func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
+func (a *applier) noRetryReason(j *job, r *run, retry *model.Retry) string {
 	switch {
 	case r.KilledBy != "":
 		return "killed by " + r.KilledBy
@@ -57,7 +57,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	if r.retryNumber() >= retry.Times {
 		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
 	}
-	anyMachineKilled := r.CumulativeCounts()[saltpeter.Killed] > 0 // in this attempt or an earlier one
+	anyMachineKilled := r.CumulativeCounts()[model.Killed] > 0 // in this attempt or an earlier one
 	if anyMachineKilled && a.s.rulesActive(usesRevisedWording) {
 		return "killed machines are not retried"
 	}
@@ -66,17 +66,17 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 
 // describeDangerOfRetry says why a result of r forbids a retry on any machine, or returns "".
 func (s *state) describeDangerOfRetry(r *run) string {
-	if r.EndReason == saltpeter.ReasonRolloutStopped {
+	if r.EndReason == model.ReasonRolloutStopped {
 		return "maintenance has stopped the rollout"
 	}
-	if r.Counts[saltpeter.Lost] > 0 && s.definitionOfRun(r).Reboot != nil {
+	if r.Counts[model.Lost] > 0 && s.definitionOfRun(r).Reboot != nil {
 		return "a machine was lost, and a retry would take more machines down"
 	}
 	for i := range r.numTargets() {
 		switch r.targetAt(i).endReason() {
-		case saltpeter.ReasonRebootFailed:
+		case model.ReasonRebootFailed:
 			return "a reboot has failed, and a retry would take more machines down"
-		case saltpeter.ReasonRepeated:
+		case model.ReasonRepeated:
 			if s.distinguishesHistories() {
 				return "a machine had already started it, for a second cluster or before a rollback of the nodes"
 			}
@@ -97,7 +97,7 @@ func (s *state) describeLostMachines(r *run) string {
 		for i := range attempt.numTargets() {
 			t := attempt.targetAt(i)
 			// flagAssumed means that the machine reported no result, so the leader inferred one.
-			isLost := t.hasFlag(flagAssumed) && t.State != saltpeter.OK
+			isLost := t.hasFlag(flagAssumed) && t.State != model.OK
 			if isLost {
 				names = append(names, t.machineName())
 			}

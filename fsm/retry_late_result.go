@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A machine that was assumed lost can still report its real result, even after its run has been retried on other
@@ -13,7 +13,7 @@ import (
 // propagateLateResultToRetries is called when a machine reports its result for run r late. It corrects the machine
 // counts and the outcome of each retry of r. i is the machine's index in r, and oldState is the machine's state before
 // the report.
-func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
+func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState model.TargetState) {
 	machine := r.targetAt(i).machineName()
 	newState := r.targetAt(i).State
 
@@ -23,10 +23,10 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpe
 			return
 		}
 		// If another run has succeeded on the machine, that is already counted.
-		if a.s.failuresOf(retry).isFixed(machine) && retry.State != saltpeter.RunOK {
+		if a.s.failuresOf(retry).isFixed(machine) && retry.State != model.RunOK {
 			return
 		}
-		if newState == saltpeter.OK && !a.s.usesStarts() {
+		if newState == model.OK && !a.s.usesStarts() {
 			a.s.clearInheritedFailure(retry, machine)
 		}
 
@@ -34,7 +34,7 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpe
 		attempt.Before[oldState]--
 		attempt.Before[newState]++
 		a.markRunChanged(retry.Num)
-		if retry.State.Final() && retry.State != saltpeter.RunLaunchFailed {
+		if retry.State.Final() && retry.State != model.RunLaunchFailed {
 			a.recomputeOutcome(retry)
 		}
 	}

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file decides on which machines a failed run is retried. A machine must meet two conditions:
@@ -46,10 +46,10 @@ func (r *run) hasUnresolvedFailure(failures runFailures) bool {
 //
 // It returns the names of the machines to retry, in their original order. For the rest, it returns a count per outcome.
 // The counts include machines from earlier attempts.
-func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
+func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others model.Counts) {
 	// Start with the machines that earlier attempts did not pass on to r.
 	others = r.Attempt.Before
-	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
+	if r.State == model.RunLaunchFailed { // the run never got any targets
 		return s.machinesToRetryAfterFailedLaunch(r), others
 	}
 
@@ -59,7 +59,7 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 		case t.isRetryable(retryLost) && needsRetry(failures, t.machineName()):
 			machines = append(machines, t.machineName())
 		case t.isFailure() && failures.isFixed(t.machineName()):
-			others[saltpeter.OK]++
+			others[model.OK]++
 		default:
 			others[t.State]++
 		}
@@ -112,7 +112,7 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLe
 // be running the command, so it is retried only if retryLost is true.
 func (t *target) isRetryable(retryLost bool) bool {
 	switch t.State {
-	case saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.Lost:
+	case model.Failed, model.TimedOut, model.NotStarted, model.Unreachable, model.Lost:
 		if t.hasFlag(flagReconnected) {
 			return false // the machine is back, and the command is still running
 		}
@@ -126,11 +126,11 @@ func (t *target) isRetryable(retryLost bool) bool {
 // stateForSkippedTarget returns the state to record when the run r skips a machine. This is normally the skipState
 // argument. However, skipping a machine that r was supposed to retry counts as a failure, so the result is then
 // NotStarted.
-func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
+func (s *state) stateForSkippedTarget(r *run, machine string, skipState model.TargetState) model.TargetState {
 	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
 	// Clusters that haven't activated Rules5 allow that.
 	if s.rulesActive(failsSkippedRetries) && (r.mayRetryOnOtherMachines() || s.isRetryForFailureOn(r, machine)) {
-		return saltpeter.NotStarted
+		return model.NotStarted
 	}
 	return skipState
 }

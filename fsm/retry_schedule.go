@@ -1,14 +1,14 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // A retry is scheduled by storing its due time in the failed run (Attempt.RetryMillis). Two indexes list these runs:
 // one by due time, for the leader, and one by job. A job can have several scheduled retries, for different machines.
 
 // scheduleRetry schedules a retry of the finished run r, if r has failed and its job j allows another attempt.
 func (a *applier) scheduleRetry(j *job, r *run) {
-	failedOnMachines := r.State == saltpeter.RunFailed
-	failed := failedOnMachines || r.State == saltpeter.RunLaunchFailed
+	failedOnMachines := r.State == model.RunFailed
+	failed := failedOnMachines || r.State == model.RunLaunchFailed
 	// a.changingEpoch is true while a restore or a recovery ends the unfinished runs.
 	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch {
 		return
@@ -78,7 +78,7 @@ func (a *applier) cancelRetry(r *run, reason string) {
 	attempt.RetryMillis = 0
 	attempt.Dropped = reason
 	a.markRunChanged(r.Num)
-	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
+	a.emitRunEvent(r, model.Event{Type: model.EventRetryDropped, State: r.State.String(), Text: reason})
 
 	if !a.s.usesStarts() {
 		a.updateJobAfterCanceledRetryLegacy(r)

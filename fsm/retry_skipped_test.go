@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // failOnBothMachines configures job "j" with retries, a job "verify" that depends on its success, and a job "ticket"
@@ -15,17 +15,17 @@ func (h *harness) failOnBothMachines(retries int) uint64 {
 	j := testJob("j")
 	verify := testJob("verify")
 	ticket := testJob("ticket")
-	j.Retry = saltpeter.Retry{Times: retries}
+	j.Retry = model.Retry{Times: retries}
 	verify.After = "j"
 	ticket.AfterFailure = "j"
-	h.configure(saltpeter.DefaultSettings(), j, ticket, verify)
+	h.configure(model.DefaultSettings(), j, ticket, verify)
 	launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 	h.endAll(launch, 1)
 	return launch.Run
 }
 
 // endAll ends the command on each machine of a launch with code.
-func (h *harness) endAll(launch *saltpeter.Launch, code int) {
+func (h *harness) endAll(launch *model.Launch, code int) {
 	for i := range launch.Targets {
 		h.requestGrant(launch, i, 1)
 		h.report(targetRef(launch, i), 1, resultUpdate(1, code))
@@ -93,7 +93,7 @@ func TestFullRunRecoversWithoutMachineUnderMaintenance(t *testing.T) {
 func TestLaterRetryRunsOnMachineAfterMaintenance(t *testing.T) {
 	h := newHarness(t)
 	first := h.failOnBothMachines(2)
-	window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m2", UntilMillis: h.now + 5000}
+	window := model.Window{Scope: model.ScopeMachine, Name: "m2", UntilMillis: h.now + 5000}
 	mustAccept(t, h.apply(&SetWindow{Window: window}))
 	retry := h.retryNow(first)
 	h.endAll(h.launchNext(retry), 0)
@@ -125,7 +125,7 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 			retry := h.launchNext(h.retryNow(first))
 			if !test.manualEndsFirst {
 				h.endAll(retry, 0)
-				if got := h.startedDependents(); got != "ticket" || h.run(retry.Run).State != saltpeter.RunFailed {
+				if got := h.startedDependents(); got != "ticket" || h.run(retry.Run).State != model.RunFailed {
 					t.Errorf("retry is %s and started %q, want failed and ticket while m2 fails",
 						h.run(retry.Run).State, got)
 				}
@@ -197,16 +197,16 @@ func TestNewRunTakesMachinesThatRetryHasNotStarted(t *testing.T) {
 func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	h := newHarness(t)
 	j, verify := testJob("j"), testJob("verify")
-	j.Queue = saltpeter.QueueReplace
+	j.Queue = model.QueueReplace
 	verify.After = "j"
 	verify.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j, verify)
+	h.configure(model.DefaultSettings(), j, verify)
 	first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 	h.requestGrant(first, 0, 1)
 	second := h.startOn(nil, "m2") // replaces the first run only on m2
 	h.endAll(h.launchNext(second), 0)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
-	if got := h.jobStatus("verify").Active; got != 1 || h.run(first.Run).State != saltpeter.RunFailed {
+	if got := h.jobStatus("verify").Active; got != 1 || h.run(first.Run).State != model.RunFailed {
 		t.Errorf("verify has %d active runs, first run is %s; want 1 and failed", got, h.run(first.Run).State)
 	}
 }
@@ -215,11 +215,11 @@ func TestRetrySkipsMachineRemovedByEdit(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		first := h.failOnBothMachines(1)
 		edited := testJob("j")
-		edited.Retry, edited.Targets = saltpeter.Retry{Times: 1}, []string{"m1"}
-		h.configure(saltpeter.DefaultSettings(), edited)
+		edited.Retry, edited.Targets = model.Retry{Times: 1}, []string{"m1"}
+		h.configure(model.DefaultSettings(), edited)
 		retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first}}).(RetryRunsResult).Runs[0]
 		h.endAll(h.launchNext(h.resolveTo(retry, "m1")), 0)
-		if got := h.run(retry).State; (got == saltpeter.RunOK) != isRules5 ||
+		if got := h.run(retry).State; (got == model.RunOK) != isRules5 ||
 			h.store.state.hasConfirmedFailure("j", 0) == isRules5 {
 			t.Errorf("retry is %s, open failures = %+v; want ok and none confirmed under Rules5 only",
 				got, h.store.state.openFailuresOf("j"))

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A newer run that does all of a job's work supersedes the retries of older runs: it makes them unnecessary. Depending
@@ -36,7 +36,7 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 		}
 		// If the newer run skipped busy machines, r may still have to retry those. Clusters that haven't activated
 		// Rules5 don't check this.
-		skippedBusyMachines := newer.Counts[saltpeter.Overlapping] > 0
+		skippedBusyMachines := newer.Counts[model.Overlapping] > 0
 		if skippedBusyMachines && s.rulesActive(findsFullRunsByTargets) {
 			continue
 		}
@@ -76,7 +76,7 @@ func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	s.eachActiveRun(r.Job, func(other *run) bool {
 		isNewerFirstAttempt := other.Num > r.Num && other.retryNumber() == 0
 		namesMachines := len(other.Machines) > 0
-		awaitsTargets := other.State == saltpeter.RunClaimed
+		awaitsTargets := other.State == model.RunClaimed
 		found = isNewerFirstAttempt && namesMachines && awaitsTargets && s.isRequestedAsFullRun(other)
 		return !found
 	})
@@ -100,7 +100,7 @@ func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 		if r.Num >= newer.Num {
 			return false
 		}
-		if r.retryNumber() > 0 && r.State == saltpeter.RunRunning {
+		if r.retryNumber() > 0 && r.State == model.RunRunning {
 			olderRetries = append(olderRetries, r.Num)
 		}
 		return true
@@ -111,7 +111,7 @@ func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 		for _, machine := range machines {
 			if retry.isRetryWaitingToStartOn(machine) {
 				i, _ := retry.findMachine(machine)
-				a.endTarget(retry, i, notStartedResult(saltpeter.ReasonCanceled, supersededRetryMessage(newer)))
+				a.endTarget(retry, i, notStartedResult(model.ReasonCanceled, supersededRetryMessage(newer)))
 			}
 		}
 		a.finishRunIfDone(retry)
@@ -126,7 +126,7 @@ func (r *run) isRetryWaitingToStartOn(machine string) bool {
 		return false
 	}
 	state := r.targetAt(i).State
-	return state == saltpeter.Waiting || state == saltpeter.Launched
+	return state == model.Waiting || state == model.Launched
 }
 
 // supersededRetryMessage returns the text that tells users which newer run made a retry unnecessary.

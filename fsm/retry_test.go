@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // retryingJob returns a job "j" that is retried up to the given number of times, five minutes after each failure.
-func retryingJob(times int) *saltpeter.Job {
+func retryingJob(times int) *model.Job {
 	j := testJob("j")
-	j.Retry = saltpeter.Retry{Times: times, Delay: 5 * time.Minute}
+	j.Retry = model.Retry{Times: times, Delay: 5 * time.Minute}
 	return j
 }
 
@@ -24,14 +24,14 @@ const (
 
 // endTargets ends the first targets of a launch, one for each element of codes. An element is an exit code,
 // asUnreachable or asLost. Target i uses nonce i+1.
-func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
+func (h *harness) endTargets(launch *model.Launch, codes ...int) {
 	h.t.Helper()
 	for i, code := range codes {
 		if code == asUnreachable {
 			h.applyAsLeader(&EndTargets{
 				Run: launch.Run,
-				Ends: []saltpeter.TargetEnd{
-					{Target: launch.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable},
+				Ends: []model.TargetEnd{
+					{Target: launch.Targets[i], From: model.Launched, State: model.Unreachable},
 				},
 			})
 			continue
@@ -40,8 +40,8 @@ func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
 		if code == asLost {
 			h.applyAsLeader(&EndTargets{
 				Run: launch.Run,
-				Ends: []saltpeter.TargetEnd{
-					{Target: launch.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost},
+				Ends: []model.TargetEnd{
+					{Target: launch.Targets[i], From: model.Granted, State: model.Lost},
 				},
 			})
 			continue
@@ -51,7 +51,7 @@ func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
 }
 
 // launchRetry starts the retry of a run, and launches it on the machines that the retry names.
-func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
+func (h *harness) launchRetry(num uint64) (*model.Run, *model.Launch) {
 	h.t.Helper()
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 {
@@ -63,13 +63,13 @@ func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
 
 func TestRetryRunsOnFailedMachines(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), retryingJob(2))
+	h.configure(model.DefaultSettings(), retryingJob(2))
 
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	h.endTargets(launch, 0, 3, asUnreachable, asLost)
 	first := h.run(launch.Run)
 	due := h.now + 300_000
-	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due ||
+	if a := first.Attempt; first.State != model.RunFailed || a == nil || a.RetryMillis != due ||
 		h.jobStatus("j").LastEnd != nil {
 		t.Fatalf("run is %s, attempt = %+v, LastEnd = %+v; want failed, a pending retry and nil",
 			first.State, a, h.jobStatus("j").LastEnd)
@@ -104,7 +104,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	}
 
 	h.endTargets(thirdLaunch, 0)
-	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
+	if got := h.run(third.Num); got.State != model.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
 		got.TriedAgain() {
 		t.Fatalf("with a lost machine: run is %s (%s), attempt %+v; want failed and no retry",
 			got.State, got.Text, got.Attempt)
@@ -112,14 +112,14 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 
 	// The lost machine reports a late success.
 	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
-	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
+	if got := h.run(third.Num); got.State != model.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
 		h.jobStatus("j").LastEnd.Num != third.Num {
 		t.Fatalf("after the late result: run is %s (%s), want 4 of 4 machines ok", got.State, got.Text)
 	}
 
 	var ends []int64
 	for _, e := range h.events() {
-		if e.Type == saltpeter.EventRunFinished {
+		if e.Type == model.EventRunFinished {
 			ends = append(ends, e.RetryMillis)
 		}
 	}
@@ -135,7 +135,7 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		h := newHarness(t)
 		j := retryingJob(1)
 		j.Retry.Lost = retryLost
-		h.configure(saltpeter.DefaultSettings(), j)
+		h.configure(model.DefaultSettings(), j)
 
 		_, launch := h.launchRun("j", t0+1, "a", "b")
 		h.endTargets(launch, asLost, asLost)
@@ -148,7 +148,7 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		}
 
 		// Machine b reconnects, and is still running the command.
-		h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		h.report(targetRef(launch, 1), 2, model.Update{Kind: model.UpdateStarted})
 		h.now += 300_000
 		next, _ := h.launchRetry(launch.Run)
 		if !slices.Equal(next.Machines, []string{"a"}) {
@@ -158,37 +158,37 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 }
 
 func TestPendingRetryIsDropped(t *testing.T) {
-	window := func(win saltpeter.Window) func(*harness, *saltpeter.Launch) {
-		return func(h *harness, _ *saltpeter.Launch) { h.apply(&SetWindow{Window: win}) }
+	window := func(win model.Window) func(*harness, *model.Launch) {
+		return func(h *harness, _ *model.Launch) { h.apply(&SetWindow{Window: win}) }
 	}
 
 	tests := []struct {
 		reason      string
-		cancelRetry func(h *harness, launch *saltpeter.Launch)
+		cancelRetry func(h *harness, launch *model.Launch)
 	}{
-		{"the next start came first: j_", func(h *harness, _ *saltpeter.Launch) {
+		{"the next start came first: j_", func(h *harness, _ *model.Launch) {
 			h.now += 60_000
 			h.claim("j", h.now/1000)
 		}},
-		{"another start came first: j_", func(h *harness, _ *saltpeter.Launch) {
-			h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		{"another start came first: j_", func(h *harness, _ *model.Launch) {
+			h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 		}},
-		{"maintenance of all by tester", window(saltpeter.Window{Scope: saltpeter.ScopeAll})},
-		{`pause of job "j" by tester`, window(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true})},
-		{"killed by tester", func(h *harness, launch *saltpeter.Launch) {
+		{"maintenance of all by tester", window(model.Window{Scope: model.ScopeAll})},
+		{`pause of job "j" by tester`, window(model.Window{Scope: model.ScopeJob, Name: "j", Pause: true})},
+		{"killed by tester", func(h *harness, launch *model.Launch) {
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 		}},
-		{"the job was removed", func(h *harness, _ *saltpeter.Launch) {
-			h.configure(saltpeter.DefaultSettings(), testJob("other"))
+		{"the job was removed", func(h *harness, _ *model.Launch) {
+			h.configure(model.DefaultSettings(), testJob("other"))
 		}},
-		{"no retries are left", func(h *harness, _ *saltpeter.Launch) {
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		{"no retries are left", func(h *harness, _ *model.Launch) {
+			h.configure(model.DefaultSettings(), testJob("j"))
 		}},
-		{restoredText, func(h *harness, _ *saltpeter.Launch) {
+		{restoredText, func(h *harness, _ *model.Launch) {
 			h.apply(&BeginEpoch{Epoch: 9, Reason: "r"})
 		}},
-		{"a late result made the run succeed", func(h *harness, launch *saltpeter.Launch) {
+		{"a late result made the run succeed", func(h *harness, launch *model.Launch) {
 			h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 		}},
 	}
@@ -201,7 +201,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			if test.reason == "a late result made the run succeed" {
 				codes[0], j.Retry.Lost = asLost, true
 			}
-			h.configure(saltpeter.DefaultSettings(), j)
+			h.configure(model.DefaultSettings(), j)
 			_, launch := h.launchRun("j", t0+1, "a")
 			h.endTargets(launch, codes...)
 
@@ -217,7 +217,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			}
 
 			all := h.events()
-			i := slices.IndexFunc(all, func(e saltpeter.Event) bool { return e.Type == saltpeter.EventRetryDropped })
+			i := slices.IndexFunc(all, func(e model.Event) bool { return e.Type == model.EventRetryDropped })
 			state := h.run(launch.Run).State.String()
 			if i < 0 || all[i].State != state || !strings.HasPrefix(all[i].Text, test.reason) {
 				t.Errorf("no event has the run's state and the drop reason (index %d in %+v)", i, all)
@@ -231,7 +231,7 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
 	j.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	_, launch := h.launchRun("j", t0+1, "a")
 	second, secondLaunch := h.launchRun("j", t0+2, "a")
 	h.endTargets(launch, 1)
@@ -240,7 +240,7 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 		t.Errorf("attempt = %+v, want the retry dropped in favor of the next start", got)
 	}
 	h.apply(&Kill{Run: secondLaunch.Run})
-	if got := h.run(secondLaunch.Run); got.State != saltpeter.RunKilled || got.TriedAgain() {
+	if got := h.run(secondLaunch.Run); got.State != model.RunKilled || got.TriedAgain() {
 		t.Errorf("run is %s with attempt %+v, want killed and no retry", got.State, got.Attempt)
 	}
 }
@@ -251,7 +251,7 @@ func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
 	j.Retry.Delay = 7 * 24 * time.Hour
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j,
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j,
 		testJob("other"))
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.endTargets(launch, 1)
@@ -270,13 +270,13 @@ func TestRetryOutcomeIncludesEarlierAttempts(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
 	j.Success = 7500
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	h.endTargets(launch, 0, 0, 1, 1)
 	h.now += 300_000
 	next, secondLaunch := h.launchRetry(launch.Run)
 	h.endTargets(secondLaunch, 0, 1)
-	if got := h.run(next.Num); got.State != saltpeter.RunOK || got.Text != "3 of 4 machines ok, after a retry" {
+	if got := h.run(next.Num); got.State != model.RunOK || got.Text != "3 of 4 machines ok, after a retry" {
 		t.Errorf("run is %s (%s), want ok with 3 of 4 machines after a retry", got.State, got.Text)
 	}
 }
@@ -284,16 +284,16 @@ func TestRetryOutcomeIncludesEarlierAttempts(t *testing.T) {
 // A run that failed before it had any targets is retried for the whole job.
 func TestFailedLaunchIsRetried(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	h.configure(model.DefaultSettings(), retryingJob(1))
 	h.now += 1000
 	num := h.claim("j", h.now/1000).Run
-	h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "no master"})
+	h.applyAsLeader(&EndRun{Run: num, State: model.RunLaunchFailed, Text: "no master"})
 	h.now += 300_000
 	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.Whole {
 		t.Fatalf("attempt = %+v, want a retry of the whole run", h.run(num).Attempt)
 	}
-	h.applyAsLeader(&EndRun{Run: next, State: saltpeter.RunLaunchFailed, Text: "no master"})
+	h.applyAsLeader(&EndRun{Run: next, State: model.RunLaunchFailed, Text: "no master"})
 	if got := h.run(next); got.TriedAgain() || h.jobStatus("j").LastEnd.Num != next {
 		t.Errorf("run = %+v, want no further retry and the run as the job's LastEnd", got)
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/since"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/since"
 )
 
 func TestRulesAreActivatedByTheirCommand(t *testing.T) {
@@ -33,7 +33,7 @@ func TestRulesAreActivatedByTheirCommand(t *testing.T) {
 
 // TestNewFieldsHaveSinceTags compares the fields of all commands, jobs and settings with those of the last release.
 // Older versions silently ignore fields that they don't know, so each new field needs a `since` tag (see
-// internal/since). A struct that is encoded as an array must not get new fields at all.
+// internal/model/since). A struct that is encoded as an array must not get new fields at all.
 //
 // When new rules are added, delete the golden file and regenerate it with -update.
 func TestNewFieldsHaveSinceTags(t *testing.T) {
@@ -88,8 +88,8 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 	for _, newCommand := range commandFactories[1:] {
 		visit(reflect.TypeOf(newCommand()))
 	}
-	visit(reflect.TypeFor[saltpeter.Job]())
-	visit(reflect.TypeFor[saltpeter.Settings]())
+	visit(reflect.TypeFor[model.Job]())
+	visit(reflect.TypeFor[model.Settings]())
 	if len(released) == 0 && *updateGolden {
 		if err := os.WriteFile("testdata/fields.golden", []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)

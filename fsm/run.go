@@ -5,7 +5,7 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A run has one target for each of its machines, and can have thousands. Readers share the targets with the state, so a
@@ -19,13 +19,13 @@ import (
 // whereas copying 10,000 targets would take 0.6 ms (see BenchmarkApplyReport).
 const pageSize = 256
 
-// run is a saltpeter.Run with its targets and internal bookkeeping. Its CBOR field numbers must not collide with those
-// of saltpeter.Run.
+// run is a model.Run with its targets and internal bookkeeping. Its CBOR field numbers must not collide with those
+// of model.Run.
 type run struct {
 	// gen is the copy-on-write generation in which this copy of the run was made. Each copy of the state for readers
 	// starts a new generation, so a run or page from an older one may be shared.
 	gen uint64
-	saltpeter.Run
+	model.Run
 	// BatchSize is the maximum number of targets that are launched together.
 	BatchSize int `cbor:"25,keyasint,omitempty"`
 	// Selected is the number of machines that were picked to run the command.
@@ -77,7 +77,7 @@ type run struct {
 	// run is not waiting. Otherwise, it is 1 plus the number of its targets that already hold slots.
 	queueRank int
 	// queueTurn orders runs with the same queueRank (see state.resourceQueueTieBreaker).
-	queueTurn saltpeter.LaunchID
+	queueTurn model.LaunchID
 }
 
 // outputSize returns how many bytes the run's output occupies in the output store.
@@ -95,14 +95,14 @@ type target struct {
 	host    unique.Handle[hostInfo]
 	// nonce identifies the wrapper (the program that runs the command on the machine) that has permission to start. It
 	// is nil before the permission is given, and after that wrapper has reported its result.
-	nonce *saltpeter.Nonce
+	nonce *model.Nonce
 	targetStatus
 }
 
 // targetStatus holds the state, times and output counters of a target. Snapshots store it as an array, so fields must
 // not be added, removed or reordered.
 type targetStatus struct {
-	State          saltpeter.TargetState
+	State          model.TargetState
 	Flags          targetFlags
 	Code           int32 // exit code
 	Signal         uint8
@@ -153,8 +153,8 @@ func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 
 func (t *target) machineName() string { return t.machine.Value() }
 
-func (r *run) targetRef(i uint32) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: r.Num, Target: i}
+func (r *run) targetRef(i uint32) model.TargetRef {
+	return model.TargetRef{Run: r.Num, Target: i}
 }
 
 // targetAt returns target i, for reading only.
@@ -247,5 +247,5 @@ func (r *run) findMachineByHandle(machine unique.Handle[string]) (uint32, bool) 
 // isFailure reports whether the target has ended with a failure.
 func (t *target) isFailure() bool {
 	// If a user requested a machine that the job does not match, that is no failure of the job.
-	return t.State.IsUnsuccessful() && t.endReason() != saltpeter.ReasonNotMatched
+	return t.State.IsUnsuccessful() && t.endReason() != model.ReasonNotMatched
 }

@@ -4,7 +4,7 @@ import (
 	"math"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A run is active while its command may still run on some machine. Only active runs can keep their job from starting
@@ -56,7 +56,7 @@ func (j *job) countActiveRunsExcept(ignoredRun *run) int {
 // busyMachines returns the machines on which the job is in progress. It maps each machine's name to the ID of its run.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
 	// Ask on behalf of an imaginary run that is newer than all real ones.
-	futureRun := &run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}}
+	futureRun := &run{Run: model.Run{Num: math.MaxUint64, Job: job}}
 	return s.machinesBusyWithOtherRuns(futureRun)
 }
 
@@ -74,7 +74,7 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 
 		// An older run that has yet to launch will reach the machines that it names before r does. Clusters that
 		// haven't activated Rules3 ignore such a run.
-		if s.rulesActive(checksOverlapByMachine) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
+		if s.rulesActive(checksOverlapByMachine) && other.State == model.RunClaimed && other.Num < r.Num {
 			for _, name := range other.Machines {
 				busy[unique.Make(name)] = other.ID
 			}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runFieldCodec encodes or decodes the common fields of a run. The readOrWrite methods work in both directions, so the
@@ -182,7 +182,7 @@ func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 
 // readOrWriteCounts encodes or decodes how many targets are in each state. It stores a bit mask of the states that
 // occur, followed by the counts of those states.
-func (c *runFieldCodec) readOrWriteCounts(counts *saltpeter.Counts) {
+func (c *runFieldCodec) readOrWriteCounts(counts *model.Counts) {
 	var stateMask uint64
 	for state, n := range counts {
 		if n > 0 {
@@ -200,7 +200,7 @@ func (c *runFieldCodec) readOrWriteCounts(counts *saltpeter.Counts) {
 
 // writeBatches encodes the number of a run's batches, and then the time and launch ID of each. A launch ID is a time in
 // microseconds, so it is stored as an offset from its batch's time.
-func (c *runFieldCodec) writeBatches(batches []saltpeter.RunBatch, createdMillis int64) {
+func (c *runFieldCodec) writeBatches(batches []model.RunBatch, createdMillis int64) {
 	count := uint64(len(batches))
 	readOrWriteNumber(c, &count)
 	for _, b := range batches {
@@ -211,14 +211,14 @@ func (c *runFieldCodec) writeBatches(batches []saltpeter.RunBatch, createdMillis
 }
 
 // readBatches decodes what writeBatches has encoded.
-func (c *runFieldCodec) readBatches(createdMillis int64) (batches []saltpeter.RunBatch) {
+func (c *runFieldCodec) readBatches(createdMillis int64) (batches []model.RunBatch) {
 	var count uint64
 	readOrWriteNumber(c, &count)
 	for i := uint64(0); i < count && !c.malformed; i++ {
 		var batchMillis, launchMicros int64
 		c.readOrWriteTime(&batchMillis, createdMillis)
 		c.readOrWriteTime(&launchMicros, batchMillis*1000)
-		batches = append(batches, saltpeter.RunBatch{Launch: saltpeter.LaunchID(launchMicros), Millis: batchMillis})
+		batches = append(batches, model.RunBatch{Launch: model.LaunchID(launchMicros), Millis: batchMillis})
 	}
 	return batches
 }

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // isFullRunOfJob reports whether r runs on enough machines to count as a complete run of its job. A run on a few
 // hand-picked machines usually does not.
@@ -37,6 +37,6 @@ func (s *state) replacesAllResults(r *run) bool {
 }
 
 // meetsNumberOfTargets reports whether the job sets number_of_targets, and machineCount is at least that number.
-func meetsNumberOfTargets(def *saltpeter.Job, machineCount int) bool {
+func meetsNumberOfTargets(def *model.Job, machineCount int) bool {
 	return def.NumberOfTargets > 0 && machineCount >= def.NumberOfTargets
 }

@@ -4,16 +4,16 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func onOneMachine(j *saltpeter.Job) { j.NumberOfTargets = 1 }
+func onOneMachine(j *model.Job) { j.NumberOfTargets = 1 }
 
 // rerunOn repeats a run of the job "j" on one machine, where it ends with the given code.
 func (h *harness) rerunOn(parent uint64, machine string, code int) uint64 {
 	h.t.Helper()
 	h.now += 1000
-	request := saltpeter.StartRequest{
+	request := model.StartRequest{
 		Job: "j", Key: fmt.Sprint("k", h.index), Parent: h.run(parent).ID, Machines: []string{machine},
 	}
 	run := h.apply(&StartRun{Request: request}).(RunStarted).Run
@@ -33,7 +33,7 @@ func TestTrialStartsNoDependentJob(t *testing.T) {
 }
 
 func TestRetryAndRerunOfTrialStartNoDependentJob(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		onOneMachine(j)
 		j.Retry.Times = 1
 	})
@@ -72,7 +72,7 @@ func TestRerunOfKilledFullStartStartsDependentJob(t *testing.T) {
 }
 
 func TestTrialLeavesRetryOfFullStartAlone(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		onOneMachine(j)
 		withOneRetry(j)
 	})
@@ -90,7 +90,7 @@ func TestTrialStillKeepsItsJobFromStartingElsewhere(t *testing.T) {
 	h := newReportingHarness(t, onOneMachine)
 	h.launchManually("j", []string{"m1"})
 
-	if got := h.claim("j", h.now/1000); got.Outcome == saltpeter.ClaimRun {
+	if got := h.claim("j", h.now/1000); got.Outcome == model.ClaimRun {
 		t.Errorf("claim = %+v, want a skip", got)
 	}
 }

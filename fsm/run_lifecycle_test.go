@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestRunFromClaimToResult(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a", "b")
-	if r.ID != "j_1795392001" || r.State != saltpeter.RunRunning {
+	if r.ID != "j_1795392001" || r.State != model.RunRunning {
 		t.Fatalf("run = %+v, want j_1795392001 running", r)
 	}
 	for i, n := range []byte{1, 2} {
@@ -22,18 +22,18 @@ func TestRunFromClaimToResult(t *testing.T) {
 	}
 
 	a, b := targetRef(launch, 0), targetRef(launch, 1)
-	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "hello"),
+	resp := h.report(a, 1, model.Update{Kind: model.UpdateStarted}, outputUpdate(1, "hello"),
 		resultUpdate(2, 0))
 	if !resp.Done || resp.Next != 3 {
 		t.Fatalf("response = %+v, want Done and Next = 3", resp)
 	}
-	if h.run(r.Num).State != saltpeter.RunRunning {
+	if h.run(r.Num).State != model.RunRunning {
 		t.Fatal("the run finished before its last target")
 	}
 
 	h.report(b, 2, resultUpdate(1, 3))
-	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 ||
-		got.Counts[saltpeter.Failed] != 1 {
+	if got := h.run(r.Num); got.State != model.RunFailed || got.Counts[model.OK] != 1 ||
+		got.Counts[model.Failed] != 1 {
 		t.Fatalf("run = %+v, want it failed with 1 machine ok and 1 failed", got)
 	}
 
@@ -51,7 +51,7 @@ func TestRunFromClaimToResult(t *testing.T) {
 
 func TestStartTargetRejectsSecondNonce(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	_, launch := h.launchRun("j", t0+1, "a")
 	for range 2 {
@@ -67,7 +67,7 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 		t.Fatal("a target with one boot ID is marked as two hosts")
 	}
 
-	if resp := h.report(targetRef(launch, 0), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}); resp.Refused == "" {
+	if resp := h.report(targetRef(launch, 0), 2, model.Update{Kind: model.UpdateStarted}); resp.Refused == "" {
 		t.Fatal("a report with a nonce that was not granted was accepted")
 	}
 
@@ -78,7 +78,7 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 		t.Fatal("a target with two boot IDs is not marked as two hosts")
 	}
 
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted})
 	if h.requestGrant(launch, 0, 1).Granted {
 		t.Fatal("the target was granted again after it started")
 	}
@@ -86,12 +86,12 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 
 func TestReportStopsAtSequenceGap(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	ref := targetRef(launch, 0)
-	chunk := func(seq uint64, s string) saltpeter.Update {
+	chunk := func(seq uint64, s string) model.Update {
 		return outputUpdate(seq, s)
 	}
 	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), resultUpdate(4, 0)); resp.Next != 2 || resp.Done {
@@ -102,7 +102,7 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 		t.Fatalf("answer %+v, want next 4", resp)
 	}
 
-	skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 4, Covers: 3, Skipped: 100}
+	skip := model.Update{Kind: model.UpdateSkip, Seq: 4, Covers: 3, Skipped: 100}
 	if resp := h.report(ref, 1, skip, chunk(7, "d")); resp.Next != 8 {
 		t.Fatalf("answer %+v, want next 8", resp)
 	}
@@ -115,11 +115,11 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 
 func TestTickIsClaimedOnce(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.now = (t0 + 10) * 1000
 	first := h.claim("j", t0+5)
-	if first.Outcome != saltpeter.ClaimRun {
+	if first.Outcome != model.ClaimRun {
 		t.Fatalf("first claim = %+v, want a run", first)
 	}
 
@@ -127,15 +127,15 @@ func TestTickIsClaimedOnce(t *testing.T) {
 		t.Fatalf("repeated claim = %+v, want %+v", again, first)
 	}
 
-	if late := h.claim("j", t0+4); late.Outcome != saltpeter.ClaimDecided {
+	if late := h.claim("j", t0+4); late.Outcome != model.ClaimDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", late)
 	}
 
-	if early := h.claim("j", t0+11); early.Outcome != saltpeter.ClaimEarly {
+	if early := h.claim("j", t0+11); early.Outcome != model.ClaimEarly {
 		t.Fatalf("claim of a future tick = %+v, want ClaimEarly", early)
 	}
 
-	if overlapping := h.claim("j", t0+6); overlapping.Skip != saltpeter.SkipOverlap {
+	if overlapping := h.claim("j", t0+6); overlapping.Skip != model.SkipOverlap {
 		t.Fatalf("overlapping claim = %+v, want SkipOverlap", overlapping)
 	}
 
@@ -147,15 +147,15 @@ func TestTickIsClaimedOnce(t *testing.T) {
 
 func TestMissedTicksAreRecorded(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	status, _ := h.store.View().Job("j")
 	h.now = (t0 + 100) * 1000
 	res := h.applyAsLeader(&ClaimRuns{
-		Claims: []saltpeter.Claim{
-			{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed},
+		Claims: []model.Claim{
+			{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: model.SkipMissed},
 		},
 	}).(ClaimRunsResult).Results[0]
-	if res.Skip != saltpeter.SkipMissed {
+	if res.Skip != model.SkipMissed {
 		t.Fatalf("claim = %+v, want SkipMissed", res)
 	}
 	skips := h.store.View().Skips("j")
@@ -166,30 +166,30 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 
 // Ticks that would not have run anyway, because of maintenance or a pause, are not recorded as missed.
 func TestMissedTicksUnderMaintenance(t *testing.T) {
-	all := saltpeter.Window{Scope: saltpeter.ScopeAll}
-	paused := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}
+	all := model.Window{Scope: model.ScopeAll}
+	paused := model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}
 
 	tests := []struct {
 		name          string
-		win           saltpeter.Window // set at t0+10
-		canceled      bool             // at t0+30
+		win           model.Window // set at t0+10
+		canceled      bool         // at t0+30
 		first, last   int64
-		plannerReason saltpeter.SkipReason
-		want          saltpeter.SkipReason
+		plannerReason model.SkipReason
+		want          model.SkipReason
 	}{
-		{"within a maintenance", all, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
-		{"within one that is over", all, true, 10, 29, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
-		{"within a pause", paused, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipPaused},
-		{"without a launcher", all, false, 11, 40, saltpeter.SkipNoLauncher, saltpeter.SkipMaintenance},
-		{"from before it began", all, false, 9, 40, saltpeter.SkipMissed, saltpeter.SkipMissed},
-		{"until after it was lifted", all, true, 11, 30, saltpeter.SkipMissed, saltpeter.SkipMissed},
-		{"launcherless before it all", all, false, 1, 9, saltpeter.SkipNoLauncher, saltpeter.SkipNoLauncher},
+		{"within a maintenance", all, false, 11, 40, model.SkipMissed, model.SkipMaintenance},
+		{"within one that is over", all, true, 10, 29, model.SkipMissed, model.SkipMaintenance},
+		{"within a pause", paused, false, 11, 40, model.SkipMissed, model.SkipPaused},
+		{"without a launcher", all, false, 11, 40, model.SkipNoLauncher, model.SkipMaintenance},
+		{"from before it began", all, false, 9, 40, model.SkipMissed, model.SkipMissed},
+		{"until after it was lifted", all, true, 11, 30, model.SkipMissed, model.SkipMissed},
+		{"launcherless before it all", all, false, 1, 9, model.SkipNoLauncher, model.SkipNoLauncher},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			h.now = (t0 + 10) * 1000
 			mustAccept(t, h.apply(&SetWindow{Window: test.win}))
@@ -198,7 +198,7 @@ func TestMissedTicksUnderMaintenance(t *testing.T) {
 				h.apply(&LiftWindow{Scope: test.win.Scope})
 			}
 			h.now = (t0 + 100) * 1000
-			c := saltpeter.Claim{
+			c := model.Claim{
 				Job:    "j",
 				Digest: h.jobStatus("j").Digest,
 				Tick:   t0 + test.first,
@@ -217,39 +217,39 @@ func TestMissedTicksUnderMaintenance(t *testing.T) {
 
 func TestClaimFromEarlierTermIsRejected(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	env := h.envelope()
 	env.Term = h.term
 	h.term++
 	status, _ := h.store.View().Job("j")
 	h.now += 5000
-	claims := []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}
-	mustReject(t, h.applyWith(env, &ClaimRuns{Claims: claims}), saltpeter.CodeNoLeader)
+	claims := []model.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}
+	mustReject(t, h.applyWith(env, &ClaimRuns{Claims: claims}), model.CodeNoLeader)
 }
 
 func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.now = (t0 + 10) * 1000
-	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}}))
+	mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeGroup, Name: "g", Reason: "SAN"}}))
 	// The tick is before the window, but is decided during it.
-	if res := h.claim("j", t0+9); res.Skip != saltpeter.SkipMaintenance {
+	if res := h.claim("j", t0+9); res.Skip != model.SkipMaintenance {
 		t.Fatalf("claim at t0+9 = %+v, want SkipMaintenance", res)
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
 	h.now = (t0 + 20) * 1000
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
+	if got := h.apply(&LiftWindow{Scope: model.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 
 	// The tick is within the window, but is decided after it.
-	if res := h.claim("j", t0+15); res.Skip != saltpeter.SkipMaintenance {
+	if res := h.claim("j", t0+15); res.Skip != model.SkipMaintenance {
 		t.Fatalf("claim at t0+15 = %+v, want SkipMaintenance", res)
 	}
 
-	if res := h.claim("j", t0+20); res.Outcome != saltpeter.ClaimRun {
+	if res := h.claim("j", t0+20); res.Outcome != model.ClaimRun {
 		t.Fatalf("claim at t0+20 = %+v, want a run", res)
 	}
 }
@@ -257,16 +257,16 @@ func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
-	j.Batch = saltpeter.Batch{Size: 1}
-	h.configure(saltpeter.DefaultSettings(), j)
+	j.Batch = model.Batch{Size: 1}
+	h.configure(model.DefaultSettings(), j)
 
 	startMaintenance := func(machine string) {
-		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}}))
+		mustAccept(t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: machine}}))
 	}
 	startMaintenance("a")
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c", "d") // SetTargets skips a, and b is launched
 	startMaintenance("c")
-	if h.target(saltpeter.TargetRef{Run: r.Num}).State != saltpeter.InMaintenance {
+	if h.target(model.TargetRef{Run: r.Num}).State != model.InMaintenance {
 		t.Fatal("SetTargets did not mark the machine as under maintenance")
 	}
 
@@ -285,24 +285,24 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 		t.Fatalf("KeptFrom: d = %q, b = %q; want only d under maintenance",
 			v.KeptFrom("d", h.now), v.KeptFrom("b", h.now))
 	}
-	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Counts[saltpeter.InMaintenance] != 3 {
+	if got := h.run(r.Num); got.State != model.RunOK || got.Counts[model.InMaintenance] != 3 {
 		t.Fatalf("run = %+v, want it ok with 3 machines under maintenance", got)
 	}
 }
 
 func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a")
 	ref := targetRef(launch, 0)
 	h.requestGrant(launch, 0, 1)
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(ref, 1, model.Update{Kind: model.UpdateStarted})
 	h.applyAsLeader(&EndTargets{
-		Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}},
+		Run: r.Num, Ends: []model.TargetEnd{{From: model.Started, State: model.Lost, Text: "silent"}},
 	})
 	ended := h.run(r.Num)
-	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
+	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != model.RunFailed {
 		t.Fatalf("target = %+v, want an assumed code 253 and the run failed", got)
 	}
 
@@ -311,40 +311,40 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	}
 
 	h.now += 60_000
-	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "x"))
+	resp := h.report(ref, 1, model.Update{Kind: model.UpdateStarted}, outputUpdate(1, "x"))
 	if resp.Next != 2 || !h.target(ref).Back {
 		t.Fatalf("response = %+v, want Next = 2 and the target reconnected", resp)
 	}
 
-	if res := h.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
+	if res := h.claim("j", t0+30); res.Skip != model.SkipOverlap {
 		t.Fatalf("claim = %+v, want SkipOverlap while the reconnected command runs", res)
 	}
 
 	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
-	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK ||
+	if got.State != model.OK || got.Presumed || !got.Replaced || got.Back || after.State != model.RunOK ||
 		after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target = %+v, run = %+v; want both ok and the run's end time unchanged", got, after)
 	}
 
 	h.report(ref, 1, resultUpdate(3, 9))
-	if got := h.target(ref); got.State != saltpeter.OK {
+	if got := h.target(ref); got.State != model.OK {
 		t.Fatalf("a confirmed outcome changed: %+v", got)
 	}
 
-	if res := h.claim("j", t0+40); res.Outcome != saltpeter.ClaimRun {
+	if res := h.claim("j", t0+40); res.Outcome != model.ClaimRun {
 		t.Fatalf("claim = %+v, want a run now that the command has ended", res)
 	}
 }
 
 func TestKillWholeRun(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 2)
-	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.report(targetRef(launch, 1), 2, model.Update{Kind: model.UpdateStarted})
 	if got := h.apply(&Kill{Run: r.Num}).(KillResult); got != (KillResult{Ended: 1, Pending: 2}) {
 		t.Fatalf("Kill = %+v, want 1 ended and 2 pending", got)
 	}
@@ -357,22 +357,22 @@ func TestKillWholeRun(t *testing.T) {
 		t.Fatalf("response = %+v, want a grant with Kill set", resp)
 	}
 
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
-	h.report(targetRef(launch, 1), 2, saltpeter.Update{
-		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateDeclined, Cause: model.EndKill})
+	h.report(targetRef(launch, 1), 2, model.Update{
+		Kind: model.UpdateResult, Seq: 1, Code: 143, Cause: model.EndKill,
 	})
-	if got := h.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
+	if got := h.run(r.Num); got.State != model.RunKilled || got.Counts[model.Killed] != 3 {
 		t.Fatalf("run = %+v, want it killed on all 3 machines", got)
 	}
 
 	h.now++ // with the same timestamp, it would count as a repeat of the first Kill
-	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Kill{Run: r.Num}), model.CodeConflict)
 }
 
 func TestStartRunIsIdempotentByKey(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
-	req := saltpeter.StartRequest{Job: "j", Key: "k", Note: "n"}
+	h.configure(model.DefaultSettings(), testJob("j"))
+	req := model.StartRequest{Job: "j", Key: "k", Note: "n"}
 	first := h.apply(&StartRun{Request: req})
 	if _, ok := first.(RunStarted); !ok {
 		t.Fatalf("StartRun = %+v, want RunStarted", first)
@@ -381,19 +381,19 @@ func TestStartRunIsIdempotentByKey(t *testing.T) {
 		t.Fatalf("repeated StartRun = %+v, want %+v and a manual run; run = %+v", again, first, h.run(1))
 	}
 	req.Note = "another"
-	mustReject(t, h.apply(&StartRun{Request: req}), saltpeter.CodeMismatch)
+	mustReject(t, h.apply(&StartRun{Request: req}), model.CodeMismatch)
 	req.Key = "k2"
-	mustReject(t, h.apply(&StartRun{Request: req}), saltpeter.CodeConflict) // overlaps the first run
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "x", Key: "k3"}}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&StartRun{Request: req}), model.CodeConflict) // overlaps the first run
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "x", Key: "k3"}}), model.CodeNotFound)
 }
 
 func TestRunIDCollisionUsesNextSecond(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	h.now = (t0 + 5) * 1000
-	manual := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
+	manual := h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
 	scheduled := h.claim("j", t0+5)
 	if manual.RunID != "j_1795392005" || scheduled.RunID != "j_1795392006" {
 		t.Fatalf("run IDs = %s, %s; want j_1795392005 and j_1795392006", manual.RunID, scheduled.RunID)
@@ -410,7 +410,7 @@ func TestUnusedRunIDWithManyRunsPerSecond(t *testing.T) {
 		if want := fmt.Sprint("j_", t0+i); name != want {
 			t.Fatalf("run ID = %s, want %s", name, want)
 		}
-		s.runs.add(&run{Run: saltpeter.Run{Num: uint64(i + 1), ID: name}})
+		s.runs.add(&run{Run: model.Run{Num: uint64(i + 1), ID: name}})
 	}
 	if n := testing.AllocsPerRun(1, func() { s.unusedRunID("j", t0) }); n > 100 {
 		t.Errorf("unusedRunID made %v allocations after %d runs, want at most 100", n, runs)
@@ -423,7 +423,7 @@ func TestUnusedRunIDWithManyRunsPerSecond(t *testing.T) {
 
 func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
 	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	a, b := testJob("a"), testJob("b")
 	h.configure(settings, a, b)
 	h.now += 10_000

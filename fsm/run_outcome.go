@@ -3,40 +3,40 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runOutcome is the outcome of a run whose targets have all ended.
 type runOutcome struct {
-	state   saltpeter.RunState
+	state   model.RunState
 	ignored int    // number of unreachable machines that don't count
 	text    string // summary for users, if the job has thresholds or the run is a retry
 }
 
 // decideFinalRunState returns the final state of a run whose targets have all ended. The caller must store that state.
 // The function also stores the details of the outcome in r.Ignored and r.Text.
-func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
+func (a *applier) decideFinalRunState(r *run) model.RunState {
 	job := a.s.definitionOfRun(r)
 	if a.s.usesStarts() && !r.State.Final() {
 		r.UnreachableAfterFailure = a.s.countUnreachableAfterFailure(r)
 	}
 	outcome := r.computeOutcome(job)
-	if a.s.usesStarts() && outcome.state == saltpeter.RunKilled && r.EndReason == saltpeter.ReasonReplaced {
+	if a.s.usesStarts() && outcome.state == model.RunKilled && r.EndReason == model.ReasonReplaced {
 		// The machines that the next start has killed are failures, which the job's thresholds may tolerate.
-		if byCounts := r.computeOutcomeByCounts(job); byCounts.state == saltpeter.RunOK {
+		if byCounts := r.computeOutcomeByCounts(job); byCounts.state == model.RunOK {
 			outcome = byCounts
 		}
 	}
 	r.Ignored = outcome.ignored
-	if a.s.usesStarts() && (r.EndReason == 0 || r.EndReason == saltpeter.ReasonAlreadyFailed) {
+	if a.s.usesStarts() && (r.EndReason == 0 || r.EndReason == model.ReasonAlreadyFailed) {
 		r.EndReason = 0 // a late result may have changed it
-		if outcome.state == saltpeter.RunKilled && r.hadFailedBeforeKill(job) {
-			r.EndReason = saltpeter.ReasonAlreadyFailed
+		if outcome.state == model.RunKilled && r.hadFailedBeforeKill(job) {
+			r.EndReason = model.ReasonAlreadyFailed
 		}
 	}
 
 	needsExplanation := hasThresholds(job) || r.retryNumber() > 0 || outcome.ignored > 0
-	if needsExplanation && outcome.state != saltpeter.RunNoTargets {
+	if needsExplanation && outcome.state != model.RunNoTargets {
 		r.Text = outcome.text
 	}
 	return outcome.state
@@ -48,7 +48,7 @@ func (s *state) countUnreachableAfterFailure(r *run) (count int) {
 	j, _ := s.jobs.Get(r.Job)
 	st := j.startOf(r.Num)
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); st != nil && t.State == saltpeter.Unreachable {
+		if t := r.targetAt(i); st != nil && t.State == model.Unreachable {
 			m := st.resultOn(t.machineName())
 			count += boolToInt(m != nil && m.ranCommand())
 		}
@@ -57,38 +57,38 @@ func (s *state) countUnreachableAfterFailure(r *run) (count int) {
 }
 
 // computeOutcome decides whether r has succeeded or failed. All of its targets must have ended.
-func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
-	wasKilled := r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.numTargets() == 0)
+func (r *run) computeOutcome(job *model.Job) runOutcome {
+	wasKilled := r.KilledBy != "" && (r.Counts[model.Killed] > 0 || r.numTargets() == 0)
 	if wasKilled {
-		return runOutcome{state: saltpeter.RunKilled}
+		return runOutcome{state: model.RunKilled}
 	}
 	return r.computeOutcomeByCounts(job)
 }
 
 // computeOutcomeByCounts is like computeOutcome, but treats killed machines like other failed ones.
-func (r *run) computeOutcomeByCounts(job *saltpeter.Job) runOutcome {
+func (r *run) computeOutcomeByCounts(job *model.Job) runOutcome {
 	if r.Counts.Counted() == 0 || r.wasCanceledWhileWaiting() { // there are no machines, or all were skipped
-		return runOutcome{state: saltpeter.RunNoTargets}
+		return runOutcome{state: model.RunNoTargets}
 	}
 
 	// For a retry, these counts include the results of the earlier attempts.
 	counts := r.CumulativeCounts()
 	counted := counts.Counted() // the machines that were not skipped
-	succeeded := int(counts[saltpeter.OK])
-	unreachable := int(counts[saltpeter.Unreachable]) - r.UnreachableAfterFailure
+	succeeded := int(counts[model.OK])
+	unreachable := int(counts[model.Unreachable]) - r.UnreachableAfterFailure
 
 	var outcome runOutcome
 	switch {
-	case r.Cause == saltpeter.CauseCatchUp && unreachable > 0:
+	case r.Cause == model.CauseCatchUp && unreachable > 0:
 		// A catch-up run starts the job late on machines that were unreachable at the scheduled time. If they are
 		// unreachable again, they don't count, because the scheduled run has already counted them.
 		outcome = outcomeIgnoringUnreachable(job, succeeded, unreachable, counted)
 	case hasThresholds(job):
 		outcome = outcomeByThresholds(job, succeeded, unreachable, counted)
 	case succeeded == counted:
-		outcome.state = saltpeter.RunOK
+		outcome.state = model.RunOK
 	default:
-		outcome.state = saltpeter.RunFailed
+		outcome.state = model.RunFailed
 	}
 
 	if retries := r.retryNumber(); retries > 0 {
@@ -101,16 +101,16 @@ func (r *run) computeOutcomeByCounts(job *saltpeter.Job) runOutcome {
 }
 
 // hadFailedBeforeKill reports whether a killed run fails even if the machines that the kill stopped count as ok.
-func (r *run) hadFailedBeforeKill(job *saltpeter.Job) bool {
+func (r *run) hadFailedBeforeKill(job *model.Job) bool {
 	if r.retryNumber() > 0 {
 		return true
 	}
-	succeeded := int(r.Counts[saltpeter.OK])
+	succeeded := int(r.Counts[model.OK])
 	for i := range r.numTargets() {
 		succeeded += boolToInt(r.wasStoppedByUser(r.targetAt(i)))
 	}
-	counted, unreachable := r.Counts.Counted(), int(r.Counts[saltpeter.Unreachable])
-	return succeeded < counted && outcomeByThresholds(job, succeeded, unreachable, counted).state != saltpeter.RunOK
+	counted, unreachable := r.Counts.Counted(), int(r.Counts[model.Unreachable])
+	return succeeded < counted && outcomeByThresholds(job, succeeded, unreachable, counted).state != model.RunOK
 }
 
 func formatRetryCountSuffix(n int) string {
@@ -121,28 +121,28 @@ func formatRetryCountSuffix(n int) string {
 }
 
 // outcomeIgnoringUnreachable computes a run's outcome as if the job tolerated any number of unreachable machines.
-func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
+func outcomeIgnoringUnreachable(job *model.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted {
-		return runOutcome{state: saltpeter.RunNoTargets, ignored: unreachable}
+		return runOutcome{state: model.RunNoTargets, ignored: unreachable}
 	}
-	tolerant := saltpeter.Job{Unreachable: saltpeter.FullShare, Success: job.Success}
+	tolerant := model.Job{Unreachable: model.FullShare, Success: job.Success}
 	return outcomeByThresholds(&tolerant, succeeded, unreachable, counted)
 }
 
 // hasThresholds reports whether the job sets a "success" or "unreachable" threshold, which lets a run succeed even if
 // some machines don't.
-func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
+func hasThresholds(job *model.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
 // outcomeByThresholds computes a run's outcome by comparing its machine counts with the job's "unreachable" and
 // "success" thresholds. The "counted" argument is the number of machines in the run that were not skipped.
-func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
+func outcomeByThresholds(job *model.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
-		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
+		return runOutcome{state: model.RunFailed, text: "no machine was reached"}
 	}
 
 	// Up to the "unreachable" threshold, unreachable machines are ignored. Above it, they all count as failed. That
 	// alone doesn't fail the run, so setting the threshold never makes an outcome worse.
-	outcome := runOutcome{state: saltpeter.RunOK}
+	outcome := runOutcome{state: model.RunOK}
 	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0 // unreachable/counted <= threshold
 	if toleratesUnreachable {
 		outcome.ignored = unreachable
@@ -165,11 +165,11 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	// The "success" threshold is the share of the remaining machines that must succeed. By default, all of them must.
 	needed := job.Success
 	if needed == 0 {
-		needed = saltpeter.FullShare
+		needed = model.FullShare
 	}
 	tooFewSucceeded := needed.CompareRatio(succeeded, counted-outcome.ignored) < 0
 	if tooFewSucceeded {
-		outcome.state = saltpeter.RunFailed
+		outcome.state = model.RunFailed
 		outcome.text += fmt.Sprintf("; %s needed", needed)
 	}
 	return outcome

@@ -4,103 +4,103 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestComputeOutcomeAppliesThresholds(t *testing.T) {
-	type counts = map[saltpeter.TargetState]uint32
-	ok := saltpeter.OK
-	failed := saltpeter.Failed
-	unreachable := saltpeter.Unreachable
-	maintenance := saltpeter.InMaintenance
+	type counts = map[model.TargetState]uint32
+	ok := model.OK
+	failed := model.Failed
+	unreachable := model.Unreachable
+	maintenance := model.InMaintenance
 
 	tests := []struct {
 		name                 string
-		unreachable, success saltpeter.Share
+		unreachable, success model.Share
 		counts               counts
-		want                 saltpeter.RunState
+		want                 model.RunState
 		ignored              int
 		text                 string
 	}{
 		{
 			"by default each fails the run",
 			0, 0, counts{ok: 3999, unreachable: 1},
-			saltpeter.RunFailed, 0, "",
+			model.RunFailed, 0, "",
 		},
 		{
 			"ignored",
-			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7},
-			saltpeter.RunOK, 7, "3 of 10 machines ok, 7 unreachable (not counted)",
+			model.FullShare, 0, counts{ok: 3, unreachable: 7},
+			model.RunOK, 7, "3 of 10 machines ok, 7 unreachable (not counted)",
 		},
 		{
 			"ignored, but one failed",
-			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7, failed: 1},
-			saltpeter.RunFailed, 7, "3 of 11 machines ok, 7 unreachable (not counted); 100% needed",
+			model.FullShare, 0, counts{ok: 3, unreachable: 7, failed: 1},
+			model.RunFailed, 7, "3 of 11 machines ok, 7 unreachable (not counted); 100% needed",
 		},
 		{
 			"all are dead",
-			saltpeter.FullShare, 0, counts{unreachable: 7},
-			saltpeter.RunFailed, 0, "no machine was reached",
+			model.FullShare, 0, counts{unreachable: 7},
+			model.RunFailed, 0, "no machine was reached",
 		},
 		{
 			"all that are not under maintenance",
-			saltpeter.FullShare, 100, counts{unreachable: 1, maintenance: 9},
-			saltpeter.RunFailed, 0, "no machine was reached",
+			model.FullShare, 100, counts{unreachable: 1, maintenance: 9},
+			model.RunFailed, 0, "no machine was reached",
 		},
 		{
 			"all are under maintenance",
-			saltpeter.FullShare, 0, counts{maintenance: 9},
-			saltpeter.RunNoTargets, 0, "",
+			model.FullShare, 0, counts{maintenance: 9},
+			model.RunNoTargets, 0, "",
 		},
 		{
 			"exactly the share",
 			200, 0, counts{ok: 49, unreachable: 1},
-			saltpeter.RunOK, 1, "49 of 50 machines ok, 1 unreachable (not counted)",
+			model.RunOK, 1, "49 of 50 machines ok, 1 unreachable (not counted)",
 		},
 		{
 			"more than the share",
 			200, 0, counts{ok: 48, unreachable: 1},
-			saltpeter.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
+			model.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
 		},
 		{
 			"maintenance does not make room",
 			200, 0, counts{ok: 48, unreachable: 1, maintenance: 100},
-			saltpeter.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
+			model.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
 		},
 		{
 			"enough are ok",
 			0, 9500, counts{ok: 95, failed: 3, unreachable: 2},
-			saltpeter.RunOK, 0, "95 of 100 machines ok, 2 unreachable",
+			model.RunOK, 0, "95 of 100 machines ok, 2 unreachable",
 		},
 		{
 			"not enough",
 			0, 9500, counts{ok: 94, failed: 4, unreachable: 2},
-			saltpeter.RunFailed, 0, "94 of 100 machines ok, 2 unreachable; 95% needed",
+			model.RunFailed, 0, "94 of 100 machines ok, 2 unreachable; 95% needed",
 		},
 		{
 			"enough of those that are reached",
 			200, 9500, counts{ok: 95, failed: 5, unreachable: 2},
-			saltpeter.RunOK, 2, "95 of 102 machines ok, 2 unreachable (not counted)",
+			model.RunOK, 2, "95 of 102 machines ok, 2 unreachable (not counted)",
 		},
 		{
 			"more than the share, but enough is ok",
 			200, 9500, counts{ok: 96, unreachable: 4},
-			saltpeter.RunOK, 0, "96 of 100 machines ok, 4 unreachable (more than 2%: counted)",
+			model.RunOK, 0, "96 of 100 machines ok, 4 unreachable (more than 2%: counted)",
 		},
 		{
 			"all ok",
 			200, 9500, counts{ok: 3},
-			saltpeter.RunOK, 0, "",
+			model.RunOK, 0, "",
 		},
 		{
 			"lost ones may have run",
-			saltpeter.FullShare, 0, counts{ok: 3, saltpeter.Lost: 1},
-			saltpeter.RunFailed, 0, "3 of 4 machines ok; 100% needed",
+			model.FullShare, 0, counts{ok: 3, model.Lost: 1},
+			model.RunFailed, 0, "3 of 4 machines ok; 100% needed",
 		},
 		{
 			"a few are killed",
-			0, 5000, counts{ok: 3, saltpeter.Killed: 1},
-			saltpeter.RunOK, 0, "3 of 4 machines ok",
+			0, 5000, counts{ok: 3, model.Killed: 1},
+			model.RunOK, 0, "3 of 4 machines ok",
 		},
 	}
 
@@ -111,14 +111,14 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 				r.Counts[state] = n
 			}
 			want := runOutcome{test.want, test.ignored, test.text}
-			got := r.computeOutcome(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success})
+			got := r.computeOutcome(&model.Job{Unreachable: test.unreachable, Success: test.success})
 			if got != want {
 				t.Errorf("outcome = %+v, want %+v", got, want)
 			}
 		})
 	}
-	r := &run{Run: saltpeter.Run{KilledBy: "ann", Counts: saltpeter.Counts{saltpeter.OK: 99, saltpeter.Killed: 1}}}
-	if got := r.computeOutcome(&saltpeter.Job{Success: 100}); got.state != saltpeter.RunKilled {
+	r := &run{Run: model.Run{KilledBy: "ann", Counts: model.Counts{model.OK: 99, model.Killed: 1}}}
+	if got := r.computeOutcome(&model.Job{Success: 100}); got.state != model.RunKilled {
 		t.Errorf("killed run that meets the success threshold: outcome = %+v, want killed", got)
 	}
 }
@@ -127,33 +127,33 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 func TestLateResultRecomputesOutcome(t *testing.T) {
 	h := newHarness(t)
 	job := testJob("j")
-	job.Success, job.Unreachable = 6000, saltpeter.FullShare
-	h.configure(saltpeter.DefaultSettings(), job)
+	job.Success, job.Unreachable = 6000, model.FullShare
+	h.configure(model.DefaultSettings(), job)
 
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	for i := range 2 {
 		h.requestGrant(launch, i, byte(i+1))
-		h.report(targetRef(launch, i), byte(i+1), saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		h.report(targetRef(launch, i), byte(i+1), model.Update{Kind: model.UpdateStarted})
 	}
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.applyAsLeader(&EndTargets{
 		Run: r.Num,
-		Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Started, State: saltpeter.Lost},
-			{Target: 2, From: saltpeter.Launched, State: saltpeter.Unreachable}},
+		Ends: []model.TargetEnd{{Target: 1, From: model.Started, State: model.Lost},
+			{Target: 2, From: model.Launched, State: model.Unreachable}},
 	})
-	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Ignored != 1 ||
+	if got := h.run(r.Num); got.State != model.RunFailed || got.Ignored != 1 ||
 		!strings.Contains(got.Text, "1 of 3 machines ok") {
 		t.Fatalf("run is %s with %d ignored (%s), want failed, 1 ignored and 1 of 3 ok",
 			got.State, got.Ignored, got.Text)
 	}
 
 	h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
-	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Ignored != 1 ||
+	if got := h.run(r.Num); got.State != model.RunOK || got.Ignored != 1 ||
 		got.Text != "2 of 3 machines ok, 1 unreachable (not counted)" {
 		t.Fatalf("run is %s with %d ignored (%s), want ok, 1 ignored and 2 of 3 ok", got.State, got.Ignored, got.Text)
 	}
 	for _, e := range h.events() {
-		if e.Type == saltpeter.EventRunFinished && (e.OK != 1 || e.Counted != 2 || e.Text == "") {
+		if e.Type == model.EventRunFinished && (e.OK != 1 || e.Counted != 2 || e.Text == "") {
 			t.Errorf("run-finished event = %+v, want 1 of 2 machines ok and a text", e)
 		}
 	}

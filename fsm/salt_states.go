@@ -5,7 +5,7 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 )
 
 // In a job with "function", each Salt state that fails on a machine is a problem of its own. The wrapper prints a line

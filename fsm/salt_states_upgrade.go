@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // A failure from before Rules6 doesn't name its Salt states, so the same states would count as new when they fail
@@ -13,8 +13,8 @@ import (
 
 // failedSaltStates holds the sorted hashes of the states that failed on one target.
 type failedSaltStates struct {
-	Ref    saltpeter.TargetRef `cbor:"1,keyasint"`
-	Hashes []uint32            `cbor:"2,keyasint"`
+	Ref    model.TargetRef `cbor:"1,keyasint"`
+	Hashes []uint32        `cbor:"2,keyasint"`
 }
 
 // maxUpgradedSaltStates keeps Rules7 within one log entry.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // Once the leader has found the machines that match a job, the run turns them into targets. Normally it runs on all of
@@ -30,7 +30,7 @@ func (a *applier) selectTargets(r *run) {
 	}
 	r.draft = nil
 	r.ReplaceAttempt = ""
-	r.State = saltpeter.RunRunning
+	r.State = model.RunRunning
 
 	// Pick the machines, and decide which of the unavailable ones count against the run.
 	limit := a.s.targetLimit(r, def)
@@ -44,7 +44,7 @@ func (a *applier) selectTargets(r *run) {
 	case hasLimit && r.Selected == limit:
 		// Enough machines are available, so leave out those that are down or busy.
 		targets = slices.DeleteFunc(targets, func(t target) bool {
-			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
+			return t.State == model.Unreachable || t.State == model.Overlapping
 		})
 	case hasLimit && a.s.rulesActive(countsOnlyShortfall):
 		// Too few are available. In clusters that haven't activated Rules5, every machine that is down counts.
@@ -58,8 +58,8 @@ func (a *applier) selectTargets(r *run) {
 		a.putUnfinishedRebootsFirst(r, targets, matched.Machines)
 	}
 	a.storeSelectedTargets(r, def, targets)
-	if r.isManual() && r.Counts[saltpeter.Unmatched] == r.numTargets() && len(a.s.departedMachines(r)) > 0 {
-		r.EndReason = saltpeter.ReasonCanceled // nothing is left to repair, which is no failure
+	if r.isManual() && r.Counts[model.Unmatched] == r.numTargets() && len(a.s.departedMachines(r)) > 0 {
+		r.EndReason = model.ReasonCanceled // nothing is left to repair, which is no failure
 	}
 
 	// A run that does all of the job's work makes pending retries unnecessary. For a run on named machines, that is
@@ -83,17 +83,17 @@ func (a *applier) selectTargets(r *run) {
 }
 
 // storeSelectedTargets stores the targets in r, in launch order, and updates the counters that depend on them.
-func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []target) {
+func (a *applier) storeSelectedTargets(r *run, def *model.Job, targets []target) {
 	r.BatchSize = def.Batch.SizeFor(r.Selected)
 	if a.s.waitsForSplayBeforeLaunch(r) {
-		r.Splay = new(saltpeter.SplayProgress)
+		r.Splay = new(model.SplayProgress)
 		sortBySplay(targets, def, r.BatchSize)
 	}
 	r.setTargets(targets)
 
 	// Clusters that haven't activated Rules2 don't record this count.
 	if a.s.rulesActive(recordsDownAtStart) {
-		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
+		r.DownAtStart = int(r.Counts[model.Unreachable])
 	}
 	// namedMachines counts a run's requested machines only while the run has no targets.
 	if len(targets) > 0 {
@@ -103,7 +103,7 @@ func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []tar
 }
 
 // targetLimit returns the number of machines that the run should use. Zero means all matching machines.
-func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
+func (s *state) targetLimit(r *run, def *model.Job) int {
 	// A run on named machines uses all of them.
 	if len(r.Machines) > 0 {
 		return 0
@@ -129,11 +129,11 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 // waiting targets.
 //
 // It sets r.Selected to the number of waiting targets. It sets r.AllSelected if the run will use every matched machine.
-func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
+func (a *applier) pickTargets(r *run, def *model.Job, matched *partialMachineList, limit int) []target {
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
 	var busy map[unique.Handle[string]]string
-	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(checksOverlapByMachine)
+	skipsBusyMachines := def.Overlap == model.OverlapMachine || a.s.rulesActive(checksOverlapByMachine)
 	if skipsBusyMachines && !def.AllowOverlap {
 		a.preemptOlderRetries(r, matched.Machines) // may free machines on which an older retry has not started yet
 		busy = a.s.machinesBusyWithOtherRuns(r)
@@ -158,12 +158,12 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		t := a.newTarget(name, isDown)
 		busyRunID := busy[t.machine]
 		if busyRunID != "" && !t.State.IsSkipped() { // maintenance takes precedence
-			t.setStateAndExitCode(saltpeter.Overlapping)
+			t.setStateAndExitCode(model.Overlapping)
 			t.EndedMillis = a.env.Millis
 			t.Text = fmt.Sprintf(a.s.wordingForClusterVersion(machineBusyFormat), busyRunID)
 		}
 		if isOvertaken(name) {
-			t.setStateAndExitCode(saltpeter.Overlapping)
+			t.setStateAndExitCode(model.Overlapping)
 			t.EndedMillis = a.env.Millis
 			t.Text = overtakenText
 		}
@@ -196,7 +196,7 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 	for i := range targets {
 		t := &targets[i]
 		if shortfall > 0 && t.State.IsSkipped() && a.s.isRetryForFailureOn(r, t.machineName()) {
-			t.setStateAndExitCode(saltpeter.NotStarted)
+			t.setStateAndExitCode(model.NotStarted)
 			shortfall--
 		}
 	}
@@ -204,7 +204,7 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 	// Then count the machines that are down. Leave out those beyond the shortfall.
 	kept := targets[:0]
 	for _, t := range targets {
-		if t.State == saltpeter.Unreachable {
+		if t.State == model.Unreachable {
 			if shortfall == 0 {
 				continue
 			}
@@ -233,13 +233,13 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		}
 		seen[name] = true
 		t := newWaitingTarget(name)
-		t.setStateAndExitCode(saltpeter.NotStarted)
+		t.setStateAndExitCode(model.NotStarted)
 		t.EndedMillis = a.env.Millis
 		t.Text = notMatchedText
-		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
+		a.s.setTargetEndReason(&t, model.ReasonNotMatched)
 		// If the job has stopped matching the machine since an earlier run, the machine is skipped and does not fail.
-		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp || hasLeft[name] {
-			t.setStateAndExitCode(saltpeter.Unmatched)
+		if a.s.isRetryOfEditedJob(r) || r.Cause == model.CauseCatchUp || hasLeft[name] {
+			t.setStateAndExitCode(model.Unmatched)
 		}
 		unmatched = append(unmatched, t)
 	}
@@ -258,7 +258,7 @@ func (s *state) isRetryOfEditedJob(r *run) bool {
 
 // setStateAndExitCode sets t's state, and the exit code that goes with that state. It does not update a run's counts,
 // so t must not be part of a run yet.
-func (t *target) setStateAndExitCode(state saltpeter.TargetState) {
+func (t *target) setStateAndExitCode(state model.TargetState) {
 	t.State = state
 	t.Code = int32(state.Code())
 }
@@ -276,11 +276,11 @@ func newWaitingTarget(name string) target {
 func (a *applier) newTarget(name string, down bool) target {
 	t := newWaitingTarget(name)
 	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
-		t.State = saltpeter.InMaintenance
+		t.State = model.InMaintenance
 		t.EndedMillis = a.env.Millis
 		t.Text = describeWindow(w)
 	} else if down {
-		t.setStateAndExitCode(saltpeter.Unreachable)
+		t.setStateAndExitCode(model.Unreachable)
 		t.EndedMillis = a.env.Millis
 		t.Text = cmp.Or(a.s.describeDowntime(name), "did not answer the ping before the launch")
 	}

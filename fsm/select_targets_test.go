@@ -4,13 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // failSubsetJob configures job "j" with number_of_targets and three retries, and returns a run of it that has ended on
 // machines a, b and so on with the given exit codes.
 func (h *harness) failSubsetJob(codes ...int) uint64 {
-	h.configure(saltpeter.DefaultSettings(), subsetJob(len(codes), 3, false))
+	h.configure(model.DefaultSettings(), subsetJob(len(codes), 3, false))
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.endTargets(launch, codes...)
 	return launch.Run
@@ -18,7 +18,7 @@ func (h *harness) failSubsetJob(codes ...int) uint64 {
 
 // failWithAllMachinesDown returns a run of a job that needs one machine, and found a, b and c down.
 func (h *harness) failWithAllMachinesDown() uint64 {
-	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 3, false))
+	h.configure(model.DefaultSettings(), subsetJob(1, 3, false))
 	run := h.startManually("j", nil)
 	mustAccept(h.t, h.applyAsLeader(&SetTargets{
 		Run: run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"}, Down: []int{0, 1, 2},
@@ -30,7 +30,7 @@ func TestRunCountsNoMoreThanNumberOfTargets(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		want := map[bool]int{false: 3, true: 1}[isRules5]
 		run := h.failWithAllMachinesDown()
-		if got := h.run(run); got.State != saltpeter.RunFailed || got.Counts.Counted() != want {
+		if got := h.run(run); got.State != model.RunFailed || got.Counts.Counted() != want {
 			t.Errorf("the run is %s on %d machines, want failed on %d", got.State, got.Counts.Counted(), want)
 		}
 		if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != want {
@@ -51,7 +51,7 @@ func TestRetryOfRunFromOldRulesKeepsNumberOfTargets(t *testing.T) {
 func TestRetryUsesLoweredNumberOfTargets(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		run := h.failSubsetJob(1, 1, 1)
-		h.configure(saltpeter.DefaultSettings(), subsetJob(2, 3, false))
+		h.configure(model.DefaultSettings(), subsetJob(2, 3, false))
 		want := map[bool]int{false: 3, true: 2}[isRules5]
 		if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != want {
 			t.Errorf("the retry ran on %q, want %d machines", got, want)
@@ -144,7 +144,7 @@ func TestJobRecoversWithoutReplacedMachine(t *testing.T) {
 func TestRetryIsKeptUntilManualRunHasTargets(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 		failed := h.failSubsetJob(1)
-		mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"b"}}}))
+		mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k", Machines: []string{"b"}}}))
 		if got := h.run(failed).TriedAgain(); got != isRules5 {
 			t.Errorf("the retry is pending: %t, want %t", got, isRules5)
 		}
@@ -167,7 +167,7 @@ func TestRerunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 			h := newHarness(t)
 			failed := h.failSubsetJob(1, 1)
 			h.startMaintenance("paused")
-			request := saltpeter.StartRequest{Job: "j", Key: "k", Parent: h.run(failed).ID, Machines: test.named}
+			request := model.StartRequest{Job: "j", Key: "k", Parent: h.run(failed).ID, Machines: test.named}
 			manual := h.apply(&StartRun{Request: request}).(RunStarted).Run
 			if h.retryNow(failed) != 0 {
 				t.Fatal("the retry started before the manual run had its targets")
@@ -188,15 +188,15 @@ func TestRerunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 
 // prepareOverlappingRerun lets a job that needs one machine fail on a, and starts its next run on b. It returns the
 // request for a rerun on a, and the launch on b.
-func (h *harness) prepareOverlappingRerun(queue string) (saltpeter.StartRequest, *saltpeter.Launch) {
+func (h *harness) prepareOverlappingRerun(queue string) (model.StartRequest, *model.Launch) {
 	job := subsetJob(1, 0, false)
 	job.Queue = queue
-	h.configure(saltpeter.DefaultSettings(), job)
+	h.configure(model.DefaultSettings(), job)
 	failed, launch := h.launchRun("j", t0+1, "a")
 	h.endAll(launch, 1)
 	_, launch = h.launchRun("j", t0+2, "b")
 	h.requestGrant(launch, 0, 1)
-	return saltpeter.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}, launch
+	return model.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}, launch
 }
 
 func TestRerunConflictsWithRunOnOtherMachine(t *testing.T) {
@@ -204,7 +204,7 @@ func TestRerunConflictsWithRunOnOtherMachine(t *testing.T) {
 		request, _ := h.prepareOverlappingRerun("")
 		result := h.apply(&StartRun{Request: request})
 		if isRules5 {
-			mustReject(t, result, saltpeter.CodeConflict)
+			mustReject(t, result, model.CodeConflict)
 		} else {
 			mustAccept(t, result)
 		}
@@ -228,14 +228,14 @@ func TestPlannedRerunConflictsOnlyWhenDue(t *testing.T) {
 }
 
 func TestRerunWaitsForRunOnOtherMachine(t *testing.T) {
-	for _, queue := range []string{saltpeter.QueueWait, saltpeter.QueueReplace} {
+	for _, queue := range []string{model.QueueWait, model.QueueReplace} {
 		h := newHarness(t)
 		request, launch := h.prepareOverlappingRerun(queue)
 		result := h.apply(&StartRun{Request: request})
 		rerun := result.(RunStarted).Run
 		h.applyAsLeader(&SetTargets{Run: rerun, Attempt: "1", Last: true, Machines: request.Machines})
 		wasKilled := h.run(launch.Run).KilledBy != ""
-		if h.store.View().Held(rerun) == nil || wasKilled != (queue == saltpeter.QueueReplace) {
+		if h.store.View().Held(rerun) == nil || wasKilled != (queue == model.QueueReplace) {
 			t.Errorf("overlap %s: the rerun is %s, and the other run was killed: %t",
 				queue, h.run(rerun).State, wasKilled)
 		}
@@ -248,7 +248,7 @@ func TestRerunWaitsForRunOnOtherMachine(t *testing.T) {
 
 func TestRunSaysThatPickedMachineEnteredMaintenance(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		h.configure(saltpeter.DefaultSettings(), subsetJob(1, 0, false))
+		h.configure(model.DefaultSettings(), subsetJob(1, 0, false))
 		run, launch := h.launchRun("j", t0+1, "a", "b")
 		h.startMaintenance("a")
 		h.requestGrant(launch, 0, 1)
@@ -267,7 +267,7 @@ func TestRetrySaysThatEditRemovedItsMachines(t *testing.T) {
 	run := h.failSubsetJob(0, 1)
 	edited := subsetJob(2, 3, false)
 	edited.Targets = []string{"a"}
-	h.configure(saltpeter.DefaultSettings(), edited)
+	h.configure(model.DefaultSettings(), edited)
 	h.retryOnMatched(run, "a")
 	if got, want := h.store.View().newestRun("j").Text, "the job's targets no longer match its machines"; got != want {
 		t.Errorf("text = %q, want %q", got, want)

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Commands only record facts about starts, and mark their jobs as changed. After each command, settle decides what
@@ -177,7 +177,7 @@ func (a *applier) fireTrigger(j *job, t trigger) {
 	}
 	r.Followed = true
 	if a.s.definitionByDigest(j.Digest).job.HeartbeatURL != "" {
-		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventJobSucceeded})
+		a.emitRunEvent(r, model.Event{Type: model.EventJobSucceeded})
 	}
 	a.startJobsAfterSuccess(r)
 }
@@ -198,7 +198,7 @@ func (a *applier) needsStart(j *job, st *start) bool {
 	}
 
 	mayBeRepaired := (st.Whole || st.Late) && !st.HasSucceeded && st.Excused == 0 &&
-		len(st.Machines)+st.Succeeded > 0 && last.State != saltpeter.RunNoTargets
+		len(st.Machines)+st.Succeeded > 0 && last.State != model.RunNoTargets
 	awaitsCatchUp := j.CatchUp != nil && j.CatchUp.Run == st.number()
 	awaitsLateResult := last.assumedCount > 0
 	return mayBeRepaired || awaitsCatchUp || awaitsLateResult
@@ -208,7 +208,7 @@ func (a *applier) needsStart(j *job, st *start) bool {
 // is shown only if it is better news than the present status.
 func (s *state) showStartAsStatus(j *job, st *start, last *run) {
 	status, hasStatus := s.runs.Get(j.StatusRun)
-	isImprovement := hasStatus && status.State != saltpeter.RunOK && last.State == saltpeter.RunOK
+	isImprovement := hasStatus && status.State != model.RunOK && last.State == model.RunOK
 	if !hasStatus || st.Whole || isImprovement {
 		j.StatusRun = last.Num
 	}

@@ -3,23 +3,23 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSlowStartThatNeedsNoRepairStartsDependentJob(t *testing.T) {
 	tests := []struct {
 		name       string
 		code       int // the slow start's result on m1
-		edit       func(*saltpeter.Job)
+		edit       func(*model.Job)
 		wantStarts int
 	}{
-		{"ignored machine", asUnreachable, func(j *saltpeter.Job) { j.Unreachable = saltpeter.FullShare }, 2},
-		{"tolerated failure", 1, func(j *saltpeter.Job) { j.Success = saltpeter.FullShare / 2 }, 2},
-		{"failure that needs the newer start", 1, func(*saltpeter.Job) {}, 1},
+		{"ignored machine", asUnreachable, func(j *model.Job) { j.Unreachable = model.FullShare }, 2},
+		{"tolerated failure", 1, func(j *model.Job) { j.Success = model.FullShare / 2 }, 2},
+		{"failure that needs the newer start", 1, func(*model.Job) {}, 1},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newReportingHarness(t, func(j *saltpeter.Job) {
+			h := newReportingHarness(t, func(j *model.Job) {
 				j.AllowOverlap = true
 				test.edit(j)
 			})
@@ -42,7 +42,7 @@ func TestFailingMachineDoesNotHideFailedLaunch(t *testing.T) {
 	h.assertReports("failed m2")
 
 	run := h.startManually("j", nil)
-	mustAccept(t, h.applyAsLeader(&EndRun{Run: run, State: saltpeter.RunLaunchFailed, Text: "Salt is down"}))
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: run, State: model.RunLaunchFailed, Text: "Salt is down"}))
 
 	h.assertReports("failed")
 }
@@ -59,7 +59,7 @@ func TestKillOfRunDoesNotExcuseMachineThatWasKilledEarlier(t *testing.T) {
 }
 
 func TestWaitingRetryKeepsCountOfFailedStarts(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
 		j.NotifyAfter = 2
 	})
@@ -75,14 +75,14 @@ func TestWaitingRetryKeepsCountOfFailedStarts(t *testing.T) {
 }
 
 func TestRetryOnOtherMachineDoesNotEndBlock(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
+	h := newReportingHarness(t, func(j *model.Job) {
 		withOneRetry(j)
-		j.Overlap = saltpeter.OverlapMachine
+		j.Overlap = model.OverlapMachine
 	})
 	hung := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(hung, 0)
 	h.requestGrant(hung, 1, 2)
-	var last *saltpeter.Launch
+	var last *model.Launch
 	for _, code := range []int{0, 0, 1} {
 		last = h.launchManually("j", nil, "m1", "m2")
 		h.endTargets(last, code)
@@ -99,8 +99,8 @@ func TestRetryOnOtherMachineDoesNotEndBlock(t *testing.T) {
 
 func TestReturningChannelIsSentWhatItMissed(t *testing.T) {
 	h := newReportingHarness(t, nil)
-	settings := saltpeter.DefaultSettings()
-	settings.Channels = []saltpeter.Channel{{Name: "dba"}, {Name: "ops"}}
+	settings := model.DefaultSettings()
+	settings.Channels = []model.Channel{{Name: "dba"}, {Name: "ops"}}
 	h.runEverywhere(1, 0)
 	h.configure(settings, notifyingJob("j", 0, "dba"))
 	h.runEverywhere(1, 1)
@@ -115,7 +115,7 @@ func TestFailedLaunchIsUnreportedAsFailureOfWholeJob(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.delaysReports = true
 
-	mustAccept(t, h.applyAsLeader(&EndRun{Run: h.startManually("j", nil), State: saltpeter.RunLaunchFailed}))
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: h.startManually("j", nil), State: model.RunLaunchFailed}))
 
 	if u := h.store.state.findUnreported(h.store.state.mutableJob("j"), h.now); !u.New || !u.FailsAsWhole {
 		t.Errorf("unreported = %+v, want a new failure of the whole job", u)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // In shadow mode, every due tick is recorded as skipped, and nothing starts. There are no overlaps, failures or run
@@ -13,7 +13,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	h := newHarness(t)
 	shadowed, takenOver := testJob("theirs"), testJob("ours")
 	shadowed.Group, takenOver.Group = "web", "db-1"
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	h.configure(settings, takenOver, shadowed)
 
 	// This run is still in progress when shadow mode begins.
@@ -24,7 +24,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	eventsBefore := len(h.events())
 	for tick := int64(t0 + 2); tick < t0+5; tick++ {
 		h.now = tick * 1000
-		if r := h.claim("theirs", tick); r.Outcome != saltpeter.ClaimSkipped || r.Skip != saltpeter.SkipShadow {
+		if r := h.claim("theirs", tick); r.Outcome != model.ClaimSkipped || r.Skip != model.SkipShadow {
 			t.Errorf("claim = %+v, want it skipped with SkipShadow", r)
 		}
 	}
@@ -32,24 +32,24 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	h.now = (t0 + 7) * 1000
 	status := h.jobStatus("theirs")
 	h.applyClaims(
-		saltpeter.Claim{
-			Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: saltpeter.SkipNoLauncher,
+		model.Claim{
+			Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: model.SkipNoLauncher,
 		},
-		saltpeter.Claim{
-			Job: "theirs", Digest: status.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: saltpeter.SkipMissed,
+		model.Claim{
+			Job: "theirs", Digest: status.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: model.SkipMissed,
 		},
 	)
 	if got := h.skipSummaries("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
 		t.Errorf("skips = %q, want 5 shadow ticks and 1 missed tick", got)
 	}
 	for _, e := range h.events()[eventsBefore:] {
-		if e.Type != saltpeter.EventSkipped {
+		if e.Type != model.EventSkipped {
 			t.Errorf("event = %+v, want only skip events in shadow mode", e)
 		}
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "theirs", Key: "1"}}), saltpeter.CodeConflict)
-	if r := h.claim("ours", t0+7); r.Outcome != saltpeter.ClaimRun {
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "theirs", Key: "1"}}), model.CodeConflict)
+	if r := h.claim("ours", t0+7); r.Outcome != model.ClaimRun {
 		t.Errorf("claim of a job that was taken over = %+v, want a run", r)
 	}
 

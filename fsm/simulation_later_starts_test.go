@@ -6,8 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file adds planned starts and catch-up runs to the random simulation, and checks G1 and G2 for them.
@@ -111,7 +112,7 @@ func (m *laterStartModel) checkCatchUp(t testingT, r *run, isNew bool) {
 	for i := range r.numTargets() {
 		target := r.targetAt(i)
 		machine := target.machine.Value()
-		if target.State == saltpeter.Unreachable {
+		if target.State == model.Unreachable {
 			chain.unreachable[machine] = true
 		}
 		if len(r.Machines) > 0 && !slices.Contains(r.Machines, machine) {
@@ -138,11 +139,11 @@ func (m *laterStartModel) modelForNewRun(t testingT, r *run) *modelRun {
 		unreachable: map[string]bool{}, grantedIn: map[string]*modelRun{}, unrequested: map[string]bool{},
 	}
 	switch {
-	case r.Cause == saltpeter.CauseRetry:
+	case r.Cause == model.CauseRetry:
 		return m.runs[r.Parent]
 	case r.Tick != 0:
 		chain.scheduled = chain
-	case r.Cause == saltpeter.CauseCatchUp:
+	case r.Cause == model.CauseCatchUp:
 		chain.scheduled = m.runs[r.Parent]
 		if chain.scheduled == nil ||
 			slices.ContainsFunc(r.Machines, func(name string) bool { return !chain.scheduled.unreachable[name] }) {
@@ -164,7 +165,7 @@ func (sim *simulation) laterStartStep() {
 	id := pick(sim, "planned", append(s.planned.byID.Keys(), "a_1")...)
 	switch sim.intn(8, "later") {
 	case 0, 1:
-		sim.apply(&StartRun{Request: saltpeter.StartRequest{
+		sim.apply(&StartRun{Request: model.StartRequest{
 			Job: job, Key: fmt.Sprint("p", sim.intn(6, "key")), At: sim.now/1000 + pick[int64](sim, "at", 1, 1, 5, 0),
 			Machines: pick(sim, "on", nil, []string{"m1"}),
 		}})
@@ -183,21 +184,21 @@ func (sim *simulation) laterStartStep() {
 func (sim *simulation) configureCatchUp() {
 	j := testJob("a")
 	j.CatchUp = pick(sim, "catch up", time.Hour, time.Hour, time.Hour, 0)
-	j.Retry = pick(sim, "retry", saltpeter.Retry{Times: 3}, saltpeter.Retry{})
-	j.Unreachable = pick(sim, "unreachable", 0, saltpeter.FullShare)
+	j.Retry = pick(sim, "retry", model.Retry{Times: 3}, model.Retry{})
+	j.Unreachable = pick(sim, "unreachable", 0, model.FullShare)
 	j.Batch.Size = pick(sim, "batch", 0, 0, 2)
 	pick(sim, "overlap",
 		func() {},
 		func() { j.AllowOverlap = true },
-		func() { j.Overlap = saltpeter.OverlapMachine },
-		func() { j.Queue = pick(sim, "queue", saltpeter.QueueWait, saltpeter.QueueReplace) },
+		func() { j.Overlap = model.OverlapMachine },
+		func() { j.Queue = pick(sim, "queue", model.QueueWait, model.QueueReplace) },
 	)()
 	encoded := must(j.Encode())
 	sim.configs++
 	sim.apply(&PutDefinitions{Encoded: [][]byte{encoded}})
 	sim.apply(&ApplyConfig{
 		ID: fmt.Sprint("c", sim.configs), Last: true, Settings: []byte("{}"),
-		Jobs: []saltpeter.JobDigest{{Name: j.Name, Digest: saltpeter.DigestOf(encoded)}},
+		Jobs: []model.JobDigest{{Name: j.Name, Digest: model.DigestOf(encoded)}},
 	})
 }
 
@@ -205,7 +206,7 @@ func (sim *simulation) configureCatchUp() {
 func (sim *simulation) claimNextTick() {
 	sim.now += 1000
 	if j, ok := sim.primary.store.state.jobs.Get("a"); ok {
-		sim.apply(&ClaimRuns{Claims: []saltpeter.Claim{{Job: j.Name, Digest: j.Digest, Tick: sim.now / 1000}}})
+		sim.apply(&ClaimRuns{Claims: []model.Claim{{Job: j.Name, Digest: j.Digest, Tick: sim.now / 1000}}})
 	}
 }
 
@@ -234,13 +235,13 @@ func (sim *simulation) driveRunToResults() {
 		r, _ := sim.primary.store.state.runs.Get(num)
 		return r
 	}
-	if r := current(); r != nil && r.State == saltpeter.RunClaimed {
+	if r := current(); r != nil && r.State == model.RunClaimed {
 		machines := r.Machines
 		if len(machines) == 0 {
 			machines = []string{"m1", "m2", "m3"}
 		}
 		if sim.intn(6, "launch fails") == 3 {
-			sim.apply(&EndRun{Run: num, State: saltpeter.RunLaunchFailed})
+			sim.apply(&EndRun{Run: num, State: model.RunLaunchFailed})
 		}
 		sim.apply(&SetTargets{Run: num, Attempt: "all", Last: true, Machines: machines})
 	}
@@ -253,14 +254,14 @@ func (sim *simulation) driveRunToResults() {
 	}
 	for i, target := range launched.Launch.Targets {
 		if rapid.Bool().Draw(sim.t, "unreachable") {
-			end := saltpeter.TargetEnd{Target: target, From: saltpeter.Launched, State: saltpeter.Unreachable}
-			sim.apply(&EndTargets{Run: num, Ends: []saltpeter.TargetEnd{end}})
+			end := model.TargetEnd{Target: target, From: model.Launched, State: model.Unreachable}
+			sim.apply(&EndTargets{Run: num, Ends: []model.TargetEnd{end}})
 			continue
 		}
 		request := newGrantRequest(launched.Launch, i, 1)
 		sim.apply(&StartTarget{Ask: request})
-		sim.apply(&Report{Reports: []saltpeter.Report{{
-			Ref: request.Ref, Nonce: request.Nonce, Updates: []saltpeter.Update{resultUpdate(1, sim.intn(2, "code"))},
+		sim.apply(&Report{Reports: []model.Report{{
+			Ref: request.Ref, Nonce: request.Nonce, Updates: []model.Update{resultUpdate(1, sim.intn(2, "code"))},
 		}}})
 	}
 }
@@ -304,10 +305,10 @@ func (sim *simulation) advanceOneRun() {
 		return
 	}
 	r, _ := s.runs.Get(pick(sim, "run", s.unfinished.Keys()...))
-	if r.State == saltpeter.RunClaimed {
+	if r.State == model.RunClaimed {
 		sim.apply(pick[Command](sim, "resolve",
 			&SetTargets{Run: r.Num, Attempt: "all", Last: true, Launch: true, Machines: r.Machines},
-			&EndRun{Run: r.Num, State: saltpeter.RunLaunchFailed}))
+			&EndRun{Run: r.Num, State: model.RunLaunchFailed}))
 		return
 	}
 
@@ -321,25 +322,25 @@ func (sim *simulation) advanceOneRun() {
 // nextCommandsForTarget returns the commands that a leader or a wrapper could send next about target i of r.
 func nextCommandsForTarget(r *run, i uint32) []Command {
 	t := r.targetAt(i)
-	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
-	nonce := saltpeter.Nonce{1}
-	end := func(state saltpeter.TargetState) Command {
-		return &EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: i, From: t.State, State: state}}}
+	ref := model.TargetRef{Run: r.Num, Target: i}
+	nonce := model.Nonce{1}
+	end := func(state model.TargetState) Command {
+		return &EndTargets{Run: r.Num, Ends: []model.TargetEnd{{Target: i, From: t.State, State: state}}}
 	}
 	exit := func(code int) Command {
-		report := saltpeter.Report{Ref: ref, Nonce: nonce, Updates: []saltpeter.Update{resultUpdate(1, code)}}
-		return &Report{Reports: []saltpeter.Report{report}}
+		report := model.Report{Ref: ref, Nonce: nonce, Updates: []model.Update{resultUpdate(1, code)}}
+		return &Report{Reports: []model.Report{report}}
 	}
 
 	switch t.State {
-	case saltpeter.Waiting:
+	case model.Waiting:
 		return []Command{&LaunchBatch{Run: r.Num, Batch: len(r.Batches)}}
-	case saltpeter.Launched:
-		wrapper := saltpeter.WrapperInfo{Launch: r.Batches[t.Batch].Launch, Machine: t.machine.Value()}
-		grant := &StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: ref, Nonce: nonce}}
-		return []Command{grant, end(saltpeter.NotStarted), end(saltpeter.Unreachable)}
-	case saltpeter.Granted:
-		return []Command{exit(0), exit(1), end(saltpeter.Lost)}
+	case model.Launched:
+		wrapper := model.WrapperInfo{Launch: r.Batches[t.Batch].Launch, Machine: t.machine.Value()}
+		grant := &StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: ref, Nonce: nonce}}
+		return []Command{grant, end(model.NotStarted), end(model.Unreachable)}
+	case model.Granted:
+		return []Command{exit(0), exit(1), end(model.Lost)}
 	default:
 		return nil
 	}

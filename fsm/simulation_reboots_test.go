@@ -5,26 +5,26 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addReboot gives the job the key "reboot", and removes the keys that the configuration refuses with it.
-func (sim *simulation) addReboot(j *saltpeter.Job) {
-	j.Reboot = &saltpeter.Reboot{
+func (sim *simulation) addReboot(j *model.Job) {
+	j.Reboot = &model.Reboot{
 		If: pick(sim, "if", "", "needed"), Command: "go down", Check: pick(sim, "check", "healthy", ""),
 		Timeout: time.Minute,
 	}
 	j.Batch.Size = max(j.Batch.Size, pick(sim, "batch", 1, 2))
 	j.StopAfter.Machines = pick(sim, "stop", 1, 2)
 	j.Overlap = ""
-	if j.Queue == saltpeter.QueueReplace {
+	if j.Queue == model.QueueReplace {
 		j.Queue = ""
 	}
 }
 
 // rebootJob returns the name of an active job with "reboot", or "" if there is none.
 func (sim *simulation) rebootJob() (name string) {
-	sim.primary.store.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	sim.primary.store.View().Jobs("", func(status model.JobStatus) bool {
 		if status.Job.Reboot != nil {
 			name = status.Job.Name
 		}
@@ -36,7 +36,7 @@ func (sim *simulation) rebootJob() (name string) {
 func (sim *simulation) hasRebootJob() bool { return sim.rebootJob() != "" }
 
 // seqOffsetOf returns the difference between the target's sequence numbers and those of its current wrapper.
-func seqOffsetOf(t saltpeter.Target) uint64 {
+func seqOffsetOf(t model.Target) uint64 {
 	if t.Reboot == nil {
 		return 0
 	}
@@ -47,11 +47,11 @@ func seqOffsetOf(t saltpeter.Target) uint64 {
 // would hardly ever get that far.
 func (sim *simulation) advanceReboot() {
 	job := sim.rebootJob()
-	sim.apply(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint("reboot-", sim.index)}})
-	var ref saltpeter.TargetRef
+	sim.apply(&StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint("reboot-", sim.index)}})
+	var ref model.TargetRef
 	for run := range sim.primary.store.View().Unfinished {
 		if run.Job == job && ref.Run == 0 {
-			ref = saltpeter.TargetRef{Run: run.Num, Target: uint32(sim.intn(2, "target"))}
+			ref = model.TargetRef{Run: run.Num, Target: uint32(sim.intn(2, "target"))}
 		}
 	}
 	sim.apply(&SetTargets{Run: ref.Run, Attempt: "1", Last: true, Launch: true, Machines: []string{"m1", "m2"}})
@@ -63,7 +63,7 @@ func (sim *simulation) advanceReboot() {
 			return
 		case !sim.chance(70, "undisturbed"):
 			pick(sim, "step", sim.report, sim.endSilentTargets, sim.changeWindows, sim.snapshotStep, sim.kill)()
-		case !t.Won || (t.Reboot != nil && t.Reboot.State == saltpeter.Waiting):
+		case !t.Won || (t.Reboot != nil && t.Reboot.State == model.Waiting):
 			sim.requestStepGrant(t)
 		default:
 			sim.finishStep(t)
@@ -72,25 +72,25 @@ func (sim *simulation) advanceReboot() {
 }
 
 // requestStepGrant lets a new wrapper ask for the target's grant. Its machine may have booted.
-func (sim *simulation) requestStepGrant(t saltpeter.Target) {
-	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b1", InitStart: "1"}
+func (sim *simulation) requestStepGrant(t model.Target) {
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b1", InitStart: "1"}
 	if _, wasGranted := sim.reboots[t.Ref]; wasGranted || !sim.chance(90, "no crash") {
 		wrapper.BootID = pick(sim, "boot", "b1", "b2")
-		wrapper.InitStart = pick(sim, "init", "1", "2", saltpeter.UnknownInitStart)
+		wrapper.InitStart = pick(sim, "init", "1", "2", model.UnknownInitStart)
 	}
-	nonce := saltpeter.Nonce{3, byte(sim.index), byte(sim.index >> 8)}
-	sim.apply(&StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}})
+	nonce := model.Nonce{3, byte(sim.index), byte(sim.index >> 8)}
+	sim.apply(&StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}})
 }
 
 // finishStep lets the target's grant holder report output and an exit code.
-func (sim *simulation) finishStep(t saltpeter.Target) {
+func (sim *simulation) finishStep(t model.Target) {
 	seq := t.NextSeq - seqOffsetOf(t)
-	updates := []saltpeter.Update{
+	updates := []model.Update{
 		outputUpdate(seq, fmt.Sprint(sim.index)), resultUpdate(seq+1, pick(sim, "code", 0, 0, 0, 0, 0, 1, 3)),
 	}
-	report := saltpeter.Report{Ref: t.Ref, Nonce: t.Nonce, Updates: updates}
+	report := model.Report{Ref: t.Ref, Nonce: t.Nonce, Updates: updates}
 	before := sim.primary.store.View()
-	if res, ok := sim.apply(&Report{Reports: []saltpeter.Report{report}}).(ReportResult); ok {
+	if res, ok := sim.apply(&Report{Reports: []model.Report{report}}).(ReportResult); ok {
 		sim.recordAcceptedOutput(before, report, res.Answers[0])
 	}
 }
@@ -102,7 +102,7 @@ func (sim *simulation) checkReboots(c Command, result any) {
 	if start, ok := c.(*StartTarget); ok {
 		answer, _ := result.(GrantResult)
 		t, _ := view.Target(start.Ask.Ref)
-		if answer.Granted && t.Reboot != nil && t.Reboot.Step == saltpeter.StepBoot {
+		if answer.Granted && t.Reboot != nil && t.Reboot.Step == model.StepBoot {
 			if first, ok := sim.reboots[t.Ref]; (ok && first != start.Ask.Nonce) || t.Killing {
 				sim.t.Fatalf("the reboot of %+v was granted twice, or after a kill", t)
 			}
@@ -119,7 +119,7 @@ func (sim *simulation) checkReboots(c Command, result any) {
 	}
 	for _, d := range view.s.Downtimes {
 		r, ok := view.RunByID(d.RunID)
-		isOnMachine := func(p *saltpeter.RebootProgress) bool { return p.Machine == d.Machine }
+		isOnMachine := func(p *model.RebootProgress) bool { return p.Machine == d.Machine }
 		if d.EndedMillis == 0 && (!ok || !slices.ContainsFunc(r.Reboots, isOnMachine)) {
 			sim.t.Fatalf("the downtime %+v has outlasted the machine's turn", d)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // step performs one randomly chosen action.
@@ -71,7 +71,7 @@ func (sim *simulation) claim() {
 		if !ok {
 			continue
 		}
-		claim := saltpeter.Claim{
+		claim := model.Claim{
 			Job:    j.Name,
 			Digest: j.Digest,
 			Tick:   sim.now/1000 - int64(sim.intn(4, "late")) + int64(boolToInt(sim.chance(5, "early"))),
@@ -79,7 +79,7 @@ func (sim *simulation) claim() {
 		}
 		switch sim.intn(10, "kind") {
 		case 0:
-			claim.Skip = pick(sim, "reason", saltpeter.SkipMissed, saltpeter.SkipNoLauncher)
+			claim.Skip = pick(sim, "reason", model.SkipMissed, model.SkipNoLauncher)
 			claim.Last = claim.Tick + 2
 			claim.Count = 2
 		case 1:
@@ -97,7 +97,7 @@ func (sim *simulation) claim() {
 	}
 	if sim.chance(15, "by hand") {
 		sim.apply(&StartRun{
-			Request: saltpeter.StartRequest{
+			Request: model.StartRequest{
 				Job:      pick(sim, "job", "a", "b", "c", "x"),
 				Key:      pick(sim, "key", "k1", "k2", "k3", ""),
 				Note:     pick(sim, "note", "", "", "n"),
@@ -123,7 +123,7 @@ func (sim *simulation) driveRun() {
 	num := sim.pickRun()
 	r, ok := sim.primary.store.state.runs.Get(num)
 	switch {
-	case !ok || (r.State == saltpeter.RunClaimed && sim.chance(80, "targets")):
+	case !ok || (r.State == model.RunClaimed && sim.chance(80, "targets")):
 		setTargets := &SetTargets{
 			Run:     num,
 			Attempt: pick(sim, "attempt", "1", "2"),
@@ -141,10 +141,10 @@ func (sim *simulation) driveRun() {
 			setTargets.Left = []string{fmt.Sprint("m", sim.intn(5, "machine"))}
 		}
 		sim.apply(setTargets)
-	case r.State == saltpeter.RunClaimed:
+	case r.State == model.RunClaimed:
 		sim.apply(&EndRun{
 			Run:   num,
-			State: pick(sim, "end", saltpeter.RunLaunchFailed, saltpeter.RunNoTargets, saltpeter.RunOK),
+			State: pick(sim, "end", model.RunLaunchFailed, model.RunNoTargets, model.RunOK),
 			Text:  pick(sim, "text", "", "why"),
 		})
 	default:
@@ -160,8 +160,8 @@ func (sim *simulation) driveRun() {
 	}
 }
 
-func (sim *simulation) pickNonce() saltpeter.Nonce {
-	return saltpeter.Nonce{pick(sim, "nonce", byte(1), 1, 1, 1, 2)}
+func (sim *simulation) pickNonce() model.Nonce {
+	return model.Nonce{pick(sim, "nonce", byte(1), 1, 1, 1, 2)}
 }
 
 func (sim *simulation) requestGrant() {
@@ -171,33 +171,33 @@ func (sim *simulation) requestGrant() {
 	// Pick one of the newest launches, because older runs are usually finished or deleted.
 	launch := sim.launches[max(0, len(sim.launches)-1-sim.intn(4, "launch"))]
 	i := sim.intn(len(launch.Targets), "target")
-	wrapper := saltpeter.WrapperInfo{
+	wrapper := model.WrapperInfo{
 		Launch:  launch.ID,
 		Machine: launch.Machines[i],
 		BootID:  pick(sim, "boot", "b1", "b1", "b2"),
 		Remark:  pick(sim, "remark", "", "may still run"),
 	}
 	if sim.hasRebootJob() {
-		wrapper.InitStart = pick(sim, "init", "1", "1", "2", saltpeter.UnknownInitStart, "")
+		wrapper.InitStart = pick(sim, "init", "1", "1", "2", model.UnknownInitStart, "")
 	}
 	if sim.chance(5, "wrong machine") {
 		wrapper.Machine = "other"
 	}
 	if sim.chance(15, "locked") {
-		sim.apply(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: wrapper, Ref: targetRef(launch, i), Text: "held"}})
+		sim.apply(&RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: targetRef(launch, i), Text: "held"}})
 		return
 	}
 	sim.apply(&StartTarget{
-		Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), Ask: 1},
+		Ask: model.GrantRequest{Sight: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), Ask: 1},
 	})
 }
 
 // pickTarget returns a random target, usually one whose grant holder has not sent its result yet.
-func (sim *simulation) pickTarget() saltpeter.TargetRef {
-	var granted, all []saltpeter.TargetRef
+func (sim *simulation) pickTarget() model.TargetRef {
+	var granted, all []model.TargetRef
 	for _, r := range sim.primary.store.state.runs.all() {
 		for i := range r.numTargets() {
-			ref := saltpeter.TargetRef{Run: r.Num, Target: i}
+			ref := model.TargetRef{Run: r.Num, Target: i}
 			all = append(all, ref)
 			if r.targetAt(i).nonce != nil {
 				granted = append(granted, ref)
@@ -205,7 +205,7 @@ func (sim *simulation) pickTarget() saltpeter.TargetRef {
 		}
 	}
 	if len(granted) == 0 || sim.chance(10, "any target") {
-		granted = append(all, saltpeter.TargetRef{Run: 1, Target: 77})
+		granted = append(all, model.TargetRef{Run: 1, Target: 77})
 	}
 	return pick(sim, "target", granted...)
 }
@@ -214,7 +214,7 @@ func (sim *simulation) report() {
 	c := &Report{}
 	for range 1 + sim.intn(2, "reports") {
 		ref := sim.pickTarget()
-		rep := saltpeter.Report{Ref: ref, Nonce: sim.pickNonce()}
+		rep := model.Report{Ref: ref, Nonce: sim.pickNonce()}
 		next := uint64(1)
 		if t, ok := sim.primary.store.View().Target(ref); ok {
 			next = t.NextSeq - seqOffsetOf(t)
@@ -249,7 +249,7 @@ func (sim *simulation) report() {
 
 // recordAcceptedOutput adds the output that resp acknowledges to acceptedOutput, and checks the target's count of
 // stored bytes.
-func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, resp saltpeter.ReportResponse) {
+func (sim *simulation) recordAcceptedOutput(before *View, rep model.Report, resp model.ReportResponse) {
 	t, ok := before.Target(rep.Ref)
 	if !ok || resp.Refused != "" {
 		return
@@ -261,16 +261,16 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 		resp.Next -= seqOffsetOf(t) // the response about a target that has ended counts the output of all steps
 	}
 	for next := t.NextSeq - seqOffsetOf(t); next < resp.Next; {
-		i := slices.IndexFunc(rep.Updates, func(update saltpeter.Update) bool { return update.Seq == next })
+		i := slices.IndexFunc(rep.Updates, func(update model.Update) bool { return update.Seq == next })
 		if i < 0 {
 			sim.t.Fatalf("%v: response %+v acknowledges an update that was not sent", rep.Ref, resp)
 		}
 		update := rep.Updates[i]
 		next++
-		if update.Kind == saltpeter.UpdateSkip {
+		if update.Kind == model.UpdateSkip {
 			next += max(update.Covers, 1) - 1
 		}
-		if update.Kind == saltpeter.UpdateOutput && stored+uint64(len(update.Data)) <= 3*uint64(def.OutputLimit) {
+		if update.Kind == model.UpdateOutput && stored+uint64(len(update.Data)) <= 3*uint64(def.OutputLimit) {
 			stored += uint64(len(update.Data))
 			sim.acceptedOutput[rep.Ref] = append(sim.acceptedOutput[rep.Ref], update.Data...)
 		}
@@ -280,28 +280,28 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 	}
 }
 
-func (sim *simulation) randomUpdate(seq *uint64) saltpeter.Update {
-	update := saltpeter.Update{
+func (sim *simulation) randomUpdate(seq *uint64) model.Update {
+	update := model.Update{
 		Kind: pick(sim, "word",
-			saltpeter.UpdateStarted, saltpeter.UpdateOutput, saltpeter.UpdateOutput, saltpeter.UpdateOutput,
-			saltpeter.UpdateSkip, saltpeter.UpdateResult, saltpeter.UpdateDeclined, saltpeter.UpdateRemark,
-			saltpeter.UpdateSoftTimeout, 99),
+			model.UpdateStarted, model.UpdateOutput, model.UpdateOutput, model.UpdateOutput,
+			model.UpdateSkip, model.UpdateResult, model.UpdateDeclined, model.UpdateRemark,
+			model.UpdateSoftTimeout, 99),
 	}
 	switch update.Kind {
-	case saltpeter.UpdateOutput:
+	case model.UpdateOutput:
 		update.Data = rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(sim.t, "data")
-	case saltpeter.UpdateSkip:
+	case model.UpdateSkip:
 		update.Covers, update.Skipped = uint64(sim.intn(4, "covers")), 7
-	case saltpeter.UpdateResult:
+	case model.UpdateResult:
 		update.Code = pick(sim, "code", 0, 0, 3)
-		update.Cause = pick(sim, "cause", saltpeter.EndExit, saltpeter.EndExit, saltpeter.EndTimeout, saltpeter.EndKill)
-	case saltpeter.UpdateDeclined:
-		update.Cause = pick(sim, "cause", saltpeter.EndExit, saltpeter.EndKill)
+		update.Cause = pick(sim, "cause", model.EndExit, model.EndExit, model.EndTimeout, model.EndKill)
+	case model.UpdateDeclined:
+		update.Cause = pick(sim, "cause", model.EndExit, model.EndKill)
 	default:
 		update.Text = pick(sim, "text", "", "t")
 		return update
 	}
-	if update.Kind != saltpeter.UpdateDeclined {
+	if update.Kind != model.UpdateDeclined {
 		update.Seq = *seq
 		*seq += max(update.Covers, 1)
 	}
@@ -318,19 +318,19 @@ func (sim *simulation) endSilentTargets() {
 	for i := range uint32(5) {
 		if ok && i < r.numTargets() && sim.chance(60, "silent") {
 			from := r.targetAt(i).State
-			to := saltpeter.Lost
+			to := model.Lost
 			if from.Final() {
 				to = from // a reconnected target goes silent again
-			} else if from < saltpeter.Granted {
-				to = pick(sim, "silent", saltpeter.NotStarted, saltpeter.Unreachable)
+			} else if from < model.Granted {
+				to = pick(sim, "silent", model.NotStarted, model.Unreachable)
 			}
 			if sim.chance(10, "wrong") {
-				to = pick(sim, "any", saltpeter.TargetStates()...)
+				to = pick(sim, "any", model.TargetStates()...)
 			}
-			end := saltpeter.TargetEnd{Target: i, From: from, State: to, Text: "silent"}
+			end := model.TargetEnd{Target: i, From: from, State: to, Text: "silent"}
 			if p := r.rebootOf(i); p != nil {
 				end.Step = pick(sim, "reboot step", p.Step, p.Step, p.Step-1)
-				end.State = pick(sim, "reboot end", to, saltpeter.Failed)
+				end.State = pick(sim, "reboot end", to, model.Failed)
 			}
 			c.Ends = append(c.Ends, end)
 		}
@@ -347,12 +347,12 @@ func (sim *simulation) kill() {
 }
 
 func (sim *simulation) changeWindows() {
-	scope := pick(sim, "scope", saltpeter.ScopeAll, saltpeter.ScopeGroup, saltpeter.ScopeJob, saltpeter.ScopeMachine,
-		saltpeter.ScopeMachine)
-	name := map[saltpeter.Scope]string{
-		saltpeter.ScopeGroup: "g", saltpeter.ScopeJob: "a", saltpeter.ScopeMachine: "m1",
+	scope := pick(sim, "scope", model.ScopeAll, model.ScopeGroup, model.ScopeJob, model.ScopeMachine,
+		model.ScopeMachine)
+	name := map[model.Scope]string{
+		model.ScopeGroup: "g", model.ScopeJob: "a", model.ScopeMachine: "m1",
 	}[scope]
-	pause := scope == saltpeter.ScopeJob && sim.chance(50, "pause")
+	pause := scope == model.ScopeJob && sim.chance(50, "pause")
 	if sim.chance(60, "lift") {
 		if name != "" && sim.chance(30, "wild") {
 			name = name[:1] + "*"
@@ -360,13 +360,13 @@ func (sim *simulation) changeWindows() {
 		sim.apply(&LiftWindow{Scope: scope, Name: name, Pause: pause, Force: sim.chance(30, "force")})
 		return
 	}
-	win := saltpeter.Window{Scope: scope, Name: name, Pause: pause, Reason: pick(sim, "reason", "", "SAN")}
+	win := model.Window{Scope: scope, Name: name, Pause: pause, Reason: pick(sim, "reason", "", "SAN")}
 	if sim.chance(50, "until") {
 		win.UntilMillis = sim.now + int64(sim.intn(20_000, "length")) - 1000
 	}
 	switch {
 	case sim.chance(20, "files"):
-		patterns := saltpeter.FileMaintenance{
+		patterns := model.FileMaintenance{
 			Machines: []string{"m2", pick(sim, "pattern", "m[13]", "x*")}, Jobs: []string{"c"},
 		}
 		c := &MaintainFiles{On: patterns}
@@ -383,14 +383,14 @@ func (sim *simulation) changeWindows() {
 		if sim.chance(50, "later") {
 			win.FromMillis, win.Planned = sim.now+int64(sim.intn(10_000, "from")), true
 		}
-		sim.apply(&SetWindows{Windows: []saltpeter.Window{win, {Scope: saltpeter.ScopeMachine, Name: "m3"}}})
+		sim.apply(&SetWindows{Windows: []model.Window{win, {Scope: model.ScopeMachine, Name: "m3"}}})
 	}
 }
 
 // moveReader moves a change feed reader forward or backward, or removes it.
 func (sim *simulation) moveReader() {
 	sim.apply(&MoveReader{
-		Reader: saltpeter.FeedReader{
+		Reader: model.FeedReader{
 			Name:    pick(sim, "reader", "a", "b"),
 			Next:    uint64(sim.intn(50, "next")),
 			Refused: uint64(sim.intn(3, "refused")),
@@ -414,9 +414,9 @@ func (sim *simulation) retainOnce() {
 		Disk:  pick(sim, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"}),
 	}).(Retained)
 	settings := before.Settings()
-	var kept saltpeter.Run
+	var kept model.Run
 	after, early := sim.primary.store.View(), 0
-	before.Runs(0, func(r *saltpeter.Run) bool {
+	before.Runs(0, func(r *model.Run) bool {
 		if _, ok := after.Run(r.Num); ok {
 			kept = *r
 			return true
@@ -454,8 +454,8 @@ func (sim *simulation) applyRareCommand() {
 			sim.apply(&SetUnreachedGateways{Machine: pick(sim, "machine", "m1", "m2"), URLs: urls})
 		}
 		sim.apply(&SetAlerts{
-			Alerts: []saltpeter.Alert{
-				{Kind: saltpeter.AlertMaintenance, Name: pick(sim, "name", "a", "b")}, {Kind: saltpeter.AlertSalt},
+			Alerts: []model.Alert{
+				{Kind: model.AlertMaintenance, Name: pick(sim, "name", "a", "b")}, {Kind: model.AlertSalt},
 			}[sim.intn(3, "alerts"):],
 		})
 	case 12:
@@ -488,17 +488,17 @@ func (sim *simulation) applyRareCommand() {
 			})
 		}
 	case 4:
-		t := saltpeter.Token{
+		t := model.Token{
 			Name: pick(sim, "name", "ci", "ann", ""),
-			Role: saltpeter.Role(sim.intn(5, "role")),
-			Hash: saltpeter.Digest{byte(sim.intn(4, "hash"))},
+			Role: model.Role(sim.intn(5, "role")),
+			Hash: model.Digest{byte(sim.intn(4, "hash"))},
 		}
 		if sim.chance(50, "expires") {
 			t.ExpiresMillis = sim.now + int64(sim.intn(5000, "expires")) - 100
 		}
 		sim.apply(&PutToken{Token: t})
 	case 5:
-		sim.apply(&RevokeToken{Hash: saltpeter.Digest{byte(sim.intn(5, "hash"))}})
+		sim.apply(&RevokeToken{Hash: model.Digest{byte(sim.intn(5, "hash"))}})
 	case 7:
 		sim.apply(&ForgetNode{ID: pick(sim, "id", "n1", "n2", "")})
 		sim.apply(&SetVoters{Count: sim.intn(5, "voters")})
@@ -526,11 +526,11 @@ func (sim *simulation) execCommand() {
 	if s := sim.primary.store.state; !s.rulesActive(CodeRules6) && s.namedMachines > s.maxInMemoryTargets() {
 		return // under the released rules, replicas differ after a refusal (see TestRefusedExecLeavesReplicasEqual)
 	}
-	j := testJob(saltpeter.ExecJob)
+	j := testJob(model.ExecJob)
 	j.OneOff = true
 	j.AllowOverlap = true
 	j.Command = pick(sim, "command", "uptime", "date")
-	request := saltpeter.StartRequest{Job: j.Name, Key: pick(sim, "key", "e1", "e2", "k1")}
+	request := model.StartRequest{Job: j.Name, Key: pick(sim, "key", "e1", "e2", "k1")}
 	sim.apply(&RunCommand{Definition: must(j.Encode()), Request: request})
 }
 
@@ -579,7 +579,7 @@ func (sim *simulation) restore() {
 	}
 	// A restore may roll results back, so forget those. Grants and claimed ticks must still stay unique across the
 	// restore.
-	sim.transitions.targets = make(map[saltpeter.TargetRef]target)
+	sim.transitions.targets = make(map[model.TargetRef]target)
 	sim.transitions.endTimes = make(map[uint64]int64)
 	sim.transitions.failureModel = nil
 	if got, ok := sim.apply(&Restore{ID: id, Parts: len(sim.backupParts), Foreign: true}).(Restored); ok {
@@ -600,7 +600,7 @@ func (sim *simulation) arbitraryCommand() Command {
 		return &Retain{Round: math.MaxUint64}
 	case CodeClaimRuns:
 		c = &ClaimRuns{
-			Claims: []saltpeter.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}},
+			Claims: []model.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}},
 		}
 	case CodePullMarks, CodeStartRun, CodeReport, CodePutDefinitions, CodeCompactOutput, CodePackOutput:
 		return c

@@ -11,11 +11,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // replica is one node's state machine in the simulation.
@@ -93,13 +94,13 @@ type simulation struct {
 	now            int64
 	transitions    *transitionChecker
 	laterStarts    *laterStartModel
-	reboots        map[saltpeter.TargetRef]saltpeter.Nonce // the wrappers that were granted reboot.command
+	reboots        map[model.TargetRef]model.Nonce // the wrappers that were granted reboot.command
 	views          []savedView
-	acceptedOutput map[saltpeter.TargetRef][]byte
+	acceptedOutput map[model.TargetRef][]byte
 	backupParts    []RestorePart // a backup that includes output
-	outputAtBackup map[saltpeter.TargetRef][]byte
+	outputAtBackup map[model.TargetRef][]byte
 	restores       int
-	launches       []*saltpeter.Launch
+	launches       []*model.Launch
 	configs        int
 	commandCounts  map[Code]int
 }
@@ -114,8 +115,8 @@ func newSimulation(t *rapid.T) *simulation {
 		now:            t0 * 1000,
 		transitions:    newTransitionChecker(),
 		laterStarts:    newLaterStartModel(),
-		acceptedOutput: make(map[saltpeter.TargetRef][]byte),
-		reboots:        make(map[saltpeter.TargetRef]saltpeter.Nonce),
+		acceptedOutput: make(map[model.TargetRef][]byte),
+		reboots:        make(map[model.TargetRef]model.Nonce),
 		commandCounts:  make(map[Code]int),
 	}
 }
@@ -174,7 +175,7 @@ func isIdempotent(c Command) bool {
 	case *Retain: // only numbered rounds are deduplicated, and a leader proposes no others
 		return c.Round != 0
 	case *SetAlerts: // the state corrects invalid UTF-8, and then takes the repeat for another alert
-		isInvalid := func(a saltpeter.Alert) bool { return !utf8.ValidString(string(a.Kind) + a.Name) }
+		isInvalid := func(a model.Alert) bool { return !utf8.ValidString(string(a.Kind) + a.Name) }
 		return !slices.ContainsFunc(c.Alerts, isInvalid)
 	default:
 		return true
@@ -275,8 +276,8 @@ func (sim *simulation) countStarts() (counts struct{ runs, grants int }) {
 func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ runs, grants int }) {
 	s := sim.primary.store.state
 	after := sim.countStarts()
-	anyActiveWindow := func(match func(*saltpeter.Window) bool) bool {
-		return slices.ContainsFunc(s.windows.list, func(win *saltpeter.Window) bool {
+	anyActiveWindow := func(match func(*model.Window) bool) bool {
+		return slices.ContainsFunc(s.windows.list, func(win *model.Window) bool {
 			return win.OffMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) &&
 				(!win.Planned || win.FromMillis <= env.Millis) && match(win)
 		})
@@ -284,15 +285,15 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 	if c.Code() != CodeBeginEpoch && c.Code() != CodeRestore && after.runs > before.runs {
 		for num := uint64(before.runs) + 1; num <= uint64(after.runs); num++ {
 			r, ok := s.runs.Get(num)
-			if ok && anyActiveWindow(func(win *saltpeter.Window) bool {
-				return win.CoversJob(r.Job, r.Group) && (!win.Pause || r.Tick != 0 || r.Cause == saltpeter.CauseCatchUp)
+			if ok && anyActiveWindow(func(win *model.Window) bool {
+				return win.CoversJob(r.Job, r.Group) && (!win.Pause || r.Tick != 0 || r.Cause == model.CauseCatchUp)
 			}) {
 				sim.t.Fatalf("run %s started under maintenance", r.ID)
 			}
 		}
 	}
 	start, ok := c.(*StartTarget)
-	if ok && after.grants > before.grants && anyActiveWindow(func(win *saltpeter.Window) bool {
+	if ok && after.grants > before.grants && anyActiveWindow(func(win *model.Window) bool {
 		return win.CoversMachine(start.Ask.Sight.Machine)
 	}) {
 		sim.t.Fatalf("machine %s was granted a start under maintenance", start.Ask.Sight.Machine)
@@ -360,7 +361,7 @@ func runSimulations(t *testing.T, seen map[Code]int) {
 }
 
 func (sim *simulation) configure() {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.HistoryAge = pick(sim, "age", 2*time.Hour, 30*24*time.Hour)
 	settings.HistoryRuns = pick(sim, "runs", 1, 3, 100)
 	settings.HistoryTargets = pick(sim, "targets", 5, 20, 1000)
@@ -368,8 +369,8 @@ func (sim *simulation) configure() {
 	settings.HistoryDelay = pick(sim, "delay", 0, time.Second)
 	settings.FeedTotal = pick(sim, "feed", int64(8<<10), 16<<10)
 	settings.Resources = pick(sim, "resources", nil,
-		map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}},
-		map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
+		map[string]model.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}},
+		map[string]model.Resource{"db": {Most: 1}, "*": {Most: 3}})
 	sim.configs++
 	put := &PutDefinitions{}
 	conf := &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
@@ -383,20 +384,20 @@ func (sim *simulation) configure() {
 		j.Schedule.Sec = pick(sim, "sec", "*", "5")
 		j.OutputLimit = pick(sim, "limit", int64(10), 1<<20)
 		if name == "c" {
-			j.NumberOfTargets, j.Batch = 3, saltpeter.Batch{Size: 1}
-			j.Overlap = pick(sim, "overlap", "", saltpeter.OverlapMachine)
-			j.StopAfter = pick(sim, "stop", saltpeter.MachineLimit{}, saltpeter.MachineLimit{Machines: 1})
+			j.NumberOfTargets, j.Batch = 3, model.Batch{Size: 1}
+			j.Overlap = pick(sim, "overlap", "", model.OverlapMachine)
+			j.StopAfter = pick(sim, "stop", model.MachineLimit{}, model.MachineLimit{Machines: 1})
 		}
 		if name != "c" {
-			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1},
-				saltpeter.Retry{Times: 3, Delay: time.Second, Lost: true})
+			j.Retry = pick(sim, "retry", model.Retry{}, model.Retry{Times: 1},
+				model.Retry{Times: 3, Delay: time.Second, Lost: true})
 		}
 		if name != "a" && sim.chance(30, "after") {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable = pick(sim, "unreachable", 0, 3000, saltpeter.FullShare)
-			j.Success = pick(sim, "success", saltpeter.Share(0), 5000)
+			j.Unreachable = pick(sim, "unreachable", 0, 3000, model.FullShare)
+			j.Success = pick(sim, "success", model.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().RulesActive(CodeRules2) {
 			j.Notify = pick(sim, "notify", nil, []string{"ops"})
@@ -406,11 +407,11 @@ func (sim *simulation) configure() {
 		}
 		if len(j.Notify) > 0 && sim.primary.store.View().RulesActive(CodeRules5) {
 			j.NotifyOutput = j.Notify
-			settings.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook}}
+			settings.Channels = []model.Channel{{Name: "ops", Kind: model.ChannelWebhook}}
 		}
 		if sim.primary.store.View().RulesActive(CodeRules3) && sim.chance(70, "control") {
 			j.Uses = pick(sim, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
-			j.Queue = pick(sim, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)
+			j.Queue = pick(sim, "queue", "", model.QueueWait, model.QueueReplace)
 			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)
 			j.StartWithin = pick(sim, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {
@@ -429,17 +430,17 @@ func (sim *simulation) configure() {
 			sim.t.Fatalf("encode: %v", err)
 		}
 		put.Encoded = append(put.Encoded, enc)
-		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: name, Digest: saltpeter.DigestOf(enc)})
+		conf.Jobs = append(conf.Jobs, model.JobDigest{Name: name, Digest: model.DigestOf(enc)})
 	}
 	sim.apply(put)
-	conf.Maintenance = saltpeter.FileMaintenance{
+	conf.Maintenance = model.FileMaintenance{
 		Global: sim.chance(5, "global"), Machines: pick(sim, "machines", nil, nil, []string{"m1"}),
 	}
 	if len(conf.Jobs) > 1 && sim.chance(50, "parts") {
 		sim.apply(&ApplyConfig{ID: conf.ID, Jobs: conf.Jobs[:1], Maintenance: conf.Maintenance})
 		conf.Part = 1
 		conf.Jobs = conf.Jobs[1:]
-		conf.Maintenance = saltpeter.FileMaintenance{}
+		conf.Maintenance = model.FileMaintenance{}
 		if sim.chance(20, "half") {
 			return
 		}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // claimLate claims the ticks in the inclusive range as misfires, as a new leader does after an outage.
@@ -14,8 +14,8 @@ func (h *harness) claimLate(name string, from, to int64) {
 	status, _ := h.store.View().Job(name)
 	cmd := &ClaimRuns{}
 	for tick := from; tick <= to; tick++ {
-		cmd.Claims = append(cmd.Claims, saltpeter.Claim{
-			Job: name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseMisfire,
+		cmd.Claims = append(cmd.Claims, model.Claim{
+			Job: name, Digest: status.Digest, Tick: tick, Cause: model.CauseMisfire,
 		})
 	}
 	h.applyAsLeader(cmd)
@@ -34,7 +34,7 @@ func (h *harness) runForMillis(name string, tick, millis int64) {
 	_, launch := h.launchRun(name, tick, "a")
 	h.requestGrant(launch, 0, 1)
 	h.now += millis
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, resultUpdate(1, 0))
+	h.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateStarted}, resultUpdate(1, 0))
 }
 
 // After an outage, one run catches up, and the other ticks are recorded as missed. They count as overlaps only if the
@@ -56,7 +56,7 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithRules(t, noRules)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			if test.newRules {
 				mustAccept(t, h.apply(NewestRules()))
@@ -89,7 +89,7 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 func TestRunThatSpansOutageHidesNoMissedStart(t *testing.T) {
 	for rules, want := range map[Command]string{&Rules5{}: "overlap 19", NewestRules(): "missed 19"} {
 		h := newHarnessWithRules(t, noRules)
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		mustAccept(t, h.apply(rules))
 		h.runForMillis("j", t0+1, 21_000)
 
@@ -106,13 +106,13 @@ func TestRunThatSpansOutageHidesNoMissedStart(t *testing.T) {
 func TestSkipSeriesAreSplitByReason(t *testing.T) {
 	for _, newRules := range []bool{true, false} {
 		h := newHarnessWithRules(t, noRules)
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 
 		if newRules {
 			mustAccept(t, h.apply(NewestRules()))
 		}
 		for i, reason := range []string{"new disk", "old kernel"} {
-			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Reason: reason}})
+			h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Reason: reason}})
 			for tick := range int64(3) {
 				h.now += 1000
 				h.claim("j", t0+int64(i)*3+tick+1)
@@ -120,7 +120,7 @@ func TestSkipSeriesAreSplitByReason(t *testing.T) {
 		}
 		eventCount := 0
 		for _, e := range h.events() {
-			eventCount += boolToInt(e.Type == saltpeter.EventSkipped)
+			eventCount += boolToInt(e.Type == model.EventSkipped)
 		}
 		want := []string{"maintenance 3", "maintenance 3"}
 		if !newRules {

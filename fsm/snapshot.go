@@ -11,7 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter/internal/outlog"
+
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // A snapshot consists of a magic string, a format version, and a sequence of records. Each record is a length (unsigned

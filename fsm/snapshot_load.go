@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A snapshot stores only the essential parts of the state, as a sequence of records (see snapshot_records.go). Loading
@@ -29,7 +29,7 @@ type snapshotLoader struct {
 	idBuckets map[uint16][]uint64
 
 	// definitions and jobs duplicate the state's B-trees. Maps are faster, which matters for a million runs.
-	definitions map[saltpeter.Digest]*jobDefinition
+	definitions map[model.Digest]*jobDefinition
 	jobs        map[string]*job
 }
 
@@ -37,7 +37,7 @@ func newSnapshotLoader(p runPackingConfig) *snapshotLoader {
 	return &snapshotLoader{
 		s:           newState(p),
 		head:        new(snapshotHeaderRecord),
-		definitions: make(map[saltpeter.Digest]*jobDefinition),
+		definitions: make(map[model.Digest]*jobDefinition),
 		jobs:        make(map[string]*job),
 		idBuckets:   make(map[uint16][]uint64),
 	}
@@ -109,7 +109,7 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 
 	// The settings are stored as JSON. Those that it omits keep their defaults.
 	rev := head.Revision.Revision
-	rev.Settings = saltpeter.DefaultSettings()
+	rev.Settings = model.DefaultSettings()
 	s.revision = &rev
 	if len(s.settingsJSON) > 0 { // empty if no configuration has been applied yet
 		if err := json.Unmarshal(s.settingsJSON, &s.revision.Settings); err != nil {
@@ -143,11 +143,11 @@ func (l *snapshotLoader) loadDefinitionRecord(body []byte) error {
 	if err := snapshotDecoder.Unmarshal(body, &encoded); err != nil {
 		return fmt.Errorf("definition: %w", err)
 	}
-	j, err := saltpeter.DecodeJob(encoded)
+	j, err := model.DecodeJob(encoded)
 	if err != nil {
 		return err
 	}
-	digest := saltpeter.DigestOf(encoded)
+	digest := model.DigestOf(encoded)
 	l.definitions[digest] = newJobDefinition(digest, j, encoded)
 	l.s.definitions.Set(string(digest[:]), l.definitions[digest])
 	return nil

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A snapshot stores a run in one of two forms. This file loads the plain form: a runRecord, directly followed by the
@@ -67,8 +67,8 @@ func targetFromRecord(record *targetRecord) target {
 		host:         unique.Make(hostInfo{record.BootID, record.Host, record.Version}),
 		targetStatus: record.targetStatus,
 	}
-	if len(record.Nonce) == len(saltpeter.Nonce{}) {
-		n := saltpeter.Nonce(record.Nonce)
+	if len(record.Nonce) == len(model.Nonce{}) {
+		n := model.Nonce(record.Nonce)
 		t.nonce = &n
 	}
 	return t
@@ -124,7 +124,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		return nil, errors.New("it has no definition")
 	}
 	hasValidNumber := r.Num > s.runs.highestNum && r.Num <= math.MaxInt64
-	hasValidState := r.State <= saltpeter.RunNoTargets // the highest state
+	hasValidState := r.State <= model.RunNoTargets // the highest state
 	if !hasValidNumber || !hasValidState {
 		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
 	}

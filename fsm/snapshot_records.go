@@ -4,8 +4,9 @@ import (
 	"math"
 
 	"github.com/fxamacker/cbor/v2"
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // This file defines the records of snapshot format version 1. Most embed a type of the state, and add related data that
@@ -29,17 +30,17 @@ type snapshotHeaderRecord struct {
 	clusterMetadata
 	partialConfigUpload
 	Revision revisionRecord      `cbor:"8,keyasint"`
-	Windows  []*saltpeter.Window `cbor:"12,keyasint,omitempty"`
+	Windows  []*model.Window     `cbor:"12,keyasint,omitempty"`
 	Overfull []string            `cbor:"13,keyasint,omitempty"` // jobs with more runs than history_runs
 	Outputs  outlog.Manifest     `cbor:"14,keyasint"`           // the files of the output store
 	Events   outlog.Manifest     `cbor:"15,keyasint"`           // the files of the change feed
-	Tokens   []saltpeter.Token   `cbor:"21,keyasint,omitempty"`
+	Tokens   []model.Token       `cbor:"21,keyasint,omitempty"`
 	Restored restoreStatusRecord `cbor:"24,keyasint,omitzero"`
 }
 
 // revisionRecord holds the active revision of the configuration, with its settings.
 type revisionRecord struct {
-	saltpeter.Revision
+	model.Revision
 	Settings []byte `cbor:"6,keyasint,omitempty"` // JSON
 }
 
@@ -84,8 +85,8 @@ func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapsho
 
 type jobRecord struct {
 	job
-	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
-	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
+	Skips        []model.Skip  `cbor:"13,keyasint,omitempty"`
+	OpenFailures []openFailure `cbor:"19,keyasint,omitempty"`
 	// BlockingRuns holds the BlockingRun fields of Skips, by index. A skip's own encoding does not include that field.
 	BlockingRuns map[int]string `cbor:"21,keyasint,omitempty"`
 	// Awaited lists the unreachable machines that the job waits for (see catch_up.go).

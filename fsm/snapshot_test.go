@@ -13,8 +13,8 @@ import (
 	"time"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -27,19 +27,19 @@ func (h *harness) withAllRecords() *harness {
 	h.withActiveRuns()
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
 	mustAccept(t, h.apply(&StartRun{
-		Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}},
+		Request: model.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}},
 	}))
 	h.applyAsLeader(&SetTargets{Run: 5, Attempt: "1", Machines: []string{"m2", "m3"}, Down: []int{1}})
 	status, _ := h.store.View().Job("a")
 	h.now += 100_000
 	h.applyAsLeader(&ClaimRuns{
-		Claims: []saltpeter.Claim{
-			{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: saltpeter.SkipMissed},
+		Claims: []model.Claim{
+			{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: model.SkipMissed},
 		},
 	})
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}})
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "a", Pause: true}})
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "a", Pause: true})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeGroup, Name: "g", Reason: "SAN"}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "a", Pause: true}})
+	h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "a", Pause: true})
 	h.apply(&SetNode{
 		Node: NodeRecord{
 			ID:        "n1",
@@ -58,8 +58,8 @@ func (h *harness) withAllRecords() *harness {
 	h.apply(&Retain{Round: 1})
 	h.applyAsLeader(&ApplyConfig{
 		ID:          "half",
-		Jobs:        []saltpeter.JobDigest{{Name: "a", Digest: status.Digest}},
-		Maintenance: saltpeter.FileMaintenance{Machines: []string{"m1"}},
+		Jobs:        []model.JobDigest{{Name: "a", Digest: status.Digest}},
+		Maintenance: model.FileMaintenance{Machines: []string{"m1"}},
 	})
 	h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"not in force"}`)}})
 	return h
@@ -92,7 +92,7 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 	if other.store.View() != view || !bytes.Equal(stateBytes(t, other.store.state), before) {
 		t.Fatal("a refused snapshot changed the state")
 	}
-	if other.store.Err() != nil || other.claim("a", t0+3).Outcome != saltpeter.ClaimRun {
+	if other.store.Err() != nil || other.claim("a", t0+3).Outcome != model.ClaimRun {
 		t.Fatal("the store is unusable after a rejected snapshot")
 	}
 }
@@ -112,7 +112,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		"target without batch":   func(s *state) { s.mutableRun(1).mutableTarget(0).Batch = 1 },
 		"batch below none":       func(s *state) { s.mutableRun(1).mutableTarget(0).Batch = -2 },
 		"unknown state":          func(s *state) { s.mutableRun(1).mutableTarget(0).State = 99 },
-		"empty window":           func(s *state) { s.windows.list = []*saltpeter.Window{nil} },
+		"empty window":           func(s *state) { s.windows.list = []*model.Window{nil} },
 		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
 		"definition":             func(s *state) { s.definitions.Set("x", &jobDefinition{encoded: []byte("{")}) },
 	}
@@ -257,30 +257,30 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("command", a.Job.Command, "true")
 	check("mark", a.Mark, int64(t0+19))
 	check("active", a.Active, 3)
-	check("skips", v.Skips("a")[0], saltpeter.Skip{
-		Reason: saltpeter.SkipMissed, First: t0 + 10, Last: t0 + 19, Count: 10,
+	check("skips", v.Skips("a")[0], model.Skip{
+		Reason: model.SkipMissed, First: t0 + 10, Last: t0 + 19, Count: 10,
 	})
 	b, _ := v.Job("b")
 	check("last end", b.LastEnd.ID, "b_1795392003")
 
 	r, _ := v.RunByID("a_1795392001")
-	check("run", r.State, saltpeter.RunRunning)
+	check("run", r.State, model.RunRunning)
 	check("tick", r.Tick, int64(t0+1))
 	check("cause", r.Cause, "tick")
-	check("granted", r.Counts[saltpeter.Granted], uint32(1))
+	check("granted", r.Counts[model.Granted], uint32(1))
 	check("batch", len(r.Batches[0].Targets), 4)
-	granted, _ := v.Target(saltpeter.TargetRef{Run: 1, Target: 0})
-	check("nonce", granted.Nonce, saltpeter.Nonce{1})
+	granted, _ := v.Target(model.TargetRef{Run: 1, Target: 0})
+	check("nonce", granted.Nonce, model.Nonce{1})
 	check("won", granted.Won, true)
 	check("boot id", granted.BootID, "boot")
 	started, _ := v.FindTarget(1, "m1")
-	check("started", started.State, saltpeter.Started)
+	check("started", started.State, model.Started)
 	check("next number", started.NextSeq, uint64(2))
 	check("stored", started.Stored, uint64(1))
 	lost, _ := v.FindTarget(1, "m2")
-	check("lost", lost.State, saltpeter.Lost)
+	check("lost", lost.State, model.Lost)
 	check("presumed", lost.Presumed, true)
-	check("launch", v.TargetsOfLaunchOnMachine(r.Batches[0].Launch, "m3")[0].State, saltpeter.Launched)
+	check("launch", v.TargetsOfLaunchOnMachine(r.Batches[0].Launch, "m3")[0].State, model.Launched)
 
 	manual, _ := v.Run(5)
 	check("note", manual.Note, "by hand")
@@ -297,12 +297,12 @@ func checkVersion1Contents(t *testing.T, v *View) {
 // timeout was already reported.
 func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 1)
-	h.report(targetRef(launch, 0), 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
+	h.report(targetRef(launch, 0), 1, outputUpdate(1, "x"), model.Update{Kind: model.UpdateSoftTimeout})
 	h.apply(&Kill{Run: r.Num, Machines: []string{"b"}})
 	restarted := &harness{
 		t:     t,
@@ -317,7 +317,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 			t.Fatal("another wrapper was granted the start, or the holder's grant or kill was lost")
 		}
 		if node.report(targetRef(launch, 0), 2).Refused == "" ||
-			node.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
+			node.report(targetRef(launch, 0), 1, model.Update{Kind: model.UpdateSoftTimeout}).Next != 2 {
 			t.Fatal("another wrapper's report was accepted, or the holder's next sequence number is not 2")
 		}
 	}
@@ -332,7 +332,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 // Output and events from before a snapshot must survive a restart, because the log no longer contains their entries.
 func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, outputUpdate(1, "hello"))
@@ -361,19 +361,19 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.DroppedEarly = 1
 	h.store.state.LastRetain.Retained = Retained{Runs: 1, Targets: 1, Early: 1, More: true}
 	h.store.state.overfullJobs.Set("a", struct{}{})
-	h.store.state.Readers = []saltpeter.FeedReader{{Name: "search", Next: 1}}
+	h.store.state.Readers = []model.FeedReader{{Name: "search", Next: 1}}
 	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
 	mustAccept(t,
-		h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
+		h.apply(&PutToken{Token: model.Token{Name: "ci", Role: model.RoleViewer, Hash: model.Digest{1}}}))
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "k1"}))
 	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
 	j := h.store.state.mutableJob("b")
-	j.LastFail, j.KnownFailure = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
+	j.LastFail, j.KnownFailure = j.LastOK, &model.KnownFailure{Remark: "r"}
 	h.store.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
-	j.Alert = &saltpeter.Alert{Kind: saltpeter.AlertFailed}
+	j.Alert = &model.Alert{Kind: model.AlertFailed}
 	j.FailureStreak = 1
-	h.store.state.AlertEvents = []saltpeter.Event{{Seq: 1}}
-	h.store.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
+	h.store.state.AlertEvents = []model.Event{{Seq: 1}}
+	h.store.state.ClusterAlerts = []model.Alert{{Kind: model.AlertSalt}}
 	h.store.state.lastRestore = lastRestoreResult{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
 	mustAccept(t, h.apply(&RestorePart{
 		ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")}),
@@ -382,19 +382,19 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.OutputKey = 1
 	r.OutputOverhead = 1
 	r.DownAtStart = 1
-	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
+	r.Attempt, r.Followed = &model.Attempt{Number: 1}, true
 	r.Command = "c"
 	r.OutputDropped = true
 	r.PackedBytes = 1
 	h.store.state.PackDraft = partialOutputPack{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters = map[string]string{"A": "1"}
 	r.OnFailureStarted = true
-	r.EndReason = saltpeter.ReasonReplaced
+	r.EndReason = model.ReasonReplaced
 	j.SucceededDeps = []string{"a"}
 	h.store.state.DelayedLimits = previousRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
 	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.ReplaceAttempt = "a", "u"
-	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
+	r.Splay = &model.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
 	r.Key = "k"
 	r.Note = "n"
 	r.Parent = "p"
@@ -406,9 +406,9 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	*r.mutableTarget(0) = target{
 		machine: r.targetAt(0).machine,
 		host:    unique.Make(hostInfo{"b", "h", "v"}),
-		nonce:   &saltpeter.Nonce{1},
+		nonce:   &model.Nonce{1},
 		targetStatus: targetStatus{
-			State:          saltpeter.Failed,
+			State:          model.Failed,
 			Flags:          0x7f,
 			Code:           1,
 			Signal:         9,
@@ -472,9 +472,9 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.mutableJob("a").lastSkip.PlannedStart = "a_2"
 	h.store.state.awaited.Set(machineAwaitingCatchUp{Job: "a", Machine: "m", Tries: 1})
 	h.store.state.planned.put(&plannedStart{
-		TokenHash: &saltpeter.Digest{1}, KeyPrefix: "token t ",
-		PlannedStart: saltpeter.PlannedStart{
-			ID: "a_2", State: "s", Request: saltpeter.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",
+		TokenHash: &model.Digest{1}, KeyPrefix: "token t ",
+		PlannedStart: model.PlannedStart{
+			ID: "a_2", State: "s", Request: model.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",
 			PlannedMillis: 1, EndedMillis: 1, Text: "t",
 		},
 		AllowedGroups: []string{"g"},
@@ -499,7 +499,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.Commands = []rememberedCommand{{ID: 1}}
 	h.store.state.revision.Files = []string{"a.yaml"}
 	h.store.state.configDraft.Files = []string{"b.yaml"}
-	withStarts.LastChange = &saltpeter.JobChange{
+	withStarts.LastChange = &model.JobChange{
 		Job: "a", Kind: "changed", Keys: []string{"command"}, Revision: 1, Millis: 1, Person: "p", Node: "n",
 	}
 	withStarts.Reports = reportLog{
@@ -516,7 +516,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.RestoredRevision = 1
 	h.store.state.Rules10Millis = 1
 	h.store.state.nodes.Set("n2", NodeRecord{ID: "n2", Host: "h"})
-	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
+	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*model.RebootProgress{{}}
 
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)

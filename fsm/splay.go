@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job's splay setting spreads its starts over time, by giving each machine its own start delay. Normally all machines
@@ -23,7 +23,7 @@ func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 
 // sortBySplay moves the waiting targets to the front of the slice, and divides them into batches of batchSize. Within
 // each batch, it sorts the targets by their start delay (splay), shortest first.
-func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
+func sortBySplay(targets []target, def *model.Job, batchSize int) {
 	slices.SortStableFunc(targets, func(a, b target) int {
 		return cmp.Compare(boolToInt(a.State.Final()), boolToInt(b.State.Final())) // ended targets go last
 	})
@@ -56,7 +56,7 @@ func (r *run) numTargetsPastSplayDelay() uint32 {
 func (r *run) firstTargetReadyToLaunch() *target {
 	// No target before launchCursor is waiting.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
-		if t := r.targetAt(i); t.State == saltpeter.Waiting {
+		if t := r.targetAt(i); t.State == model.Waiting {
 			return t
 		}
 	}
@@ -66,7 +66,7 @@ func (r *run) firstTargetReadyToLaunch() *target {
 // releaseTargetsPastSplayDelay finds the run's targets whose start delay (splay) has passed, and queues them for the
 // resources that they need.
 func (a *applier) releaseTargetsPastSplayDelay(r *run) {
-	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
+	if r.Splay == nil || r.Counts[model.Waiting] == 0 {
 		return
 	}
 	def := a.s.definitionOfRun(r)
@@ -88,7 +88,7 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 
 		t := r.targetAt(splay.Due)
 		delayEndMillis := splay.BeganMillis + def.SplayDelay(t.machineName()).Milliseconds()
-		if t.State == saltpeter.Waiting && delayEndMillis > a.env.Millis {
+		if t.State == model.Waiting && delayEndMillis > a.env.Millis {
 			splay.NextMillis = delayEndMillis
 			break
 		}
@@ -105,12 +105,12 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 // hasUnfinishedTargetBefore reports whether any target with an index below endIndex is unfinished. It assumes that none
 // of the later targets has been launched.
 func (r *run) hasUnfinishedTargetBefore(endIndex uint32) bool {
-	launchedButUnfinished := r.Counts.Unfinished() - int(r.Counts[saltpeter.Waiting])
+	launchedButUnfinished := r.Counts.Unfinished() - int(r.Counts[model.Waiting])
 	if launchedButUnfinished > 0 {
 		return true
 	}
 	for i := r.launchCursor; i < endIndex; i++ {
-		if r.targetAt(i).State == saltpeter.Waiting {
+		if r.targetAt(i).State == model.Waiting {
 			return true
 		}
 	}

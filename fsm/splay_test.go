@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // configureSplayedJob activates two jobs that share one resource slot: "dump" with splay, and "other" without.
-func (h *harness) configureSplayedJob(batchSize int) *saltpeter.Job {
-	settings := saltpeter.DefaultSettings()
-	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
+func (h *harness) configureSplayedJob(batchSize int) *model.Job {
+	settings := model.DefaultSettings()
+	settings.Resources = map[string]model.Resource{"db": {Most: 1}}
 	dump, other := testJob("dump"), testJob("other")
 	dump.Uses, other.Uses = []string{"db"}, []string{"db"}
 	dump.Splay, dump.Batch.Size = time.Hour, batchSize
@@ -20,7 +20,7 @@ func (h *harness) configureSplayedJob(batchSize int) *saltpeter.Job {
 }
 
 // launchWhenDue advances the clock to the end of the run's next splay delay, and launches the next batch.
-func (h *harness) launchWhenDue(run uint64) *saltpeter.Launch {
+func (h *harness) launchWhenDue(run uint64) *model.Launch {
 	h.t.Helper()
 	h.now = h.run(run).Splay.NextMillis
 	return h.applyAsLeader(&LaunchBatch{Run: run, Batch: len(h.run(run).Batches)}).(BatchLaunched).Launch
@@ -58,7 +58,7 @@ func TestSplayDelaysCountFromStartOfBatch(t *testing.T) {
 				h.endTargets(launch, 0)
 			}
 		}
-		if r := h.run(run); r.State != saltpeter.RunOK || r.Splay != nil {
+		if r := h.run(run); r.State != model.RunOK || r.Splay != nil {
 			t.Errorf("the run is %s with %+v, want ok", r.State, r.Splay)
 		}
 	}

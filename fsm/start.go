@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/jobparams"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jobparams"
 )
 
 // A start is what users think of as "tonight's backup": one tick, request or trigger of a job. Each of its runs is an
@@ -65,16 +65,16 @@ func (st *start) lastAttempt() uint64 { return st.Attempts[len(st.Attempts)-1] }
 func (st *start) needsDefaults() bool { return st.Defaults && !st.Manual }
 
 func (r *run) isManual() bool {
-	return r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
+	return r.Cause == model.CauseManual || r.Cause == model.CauseRerun
 }
 
 // machineResult is a start's result on one machine.
 type machineResult struct {
 	// Machine is noMachine if the start failed as a whole.
-	Machine string                `cbor:"1,keyasint,omitempty"`
-	Ref     saltpeter.TargetRef   `cbor:"2,keyasint,omitzero"`
-	State   saltpeter.TargetState `cbor:"3,keyasint,omitempty"`
-	Code    int32                 `cbor:"4,keyasint,omitempty"`
+	Machine string            `cbor:"1,keyasint,omitempty"`
+	Ref     model.TargetRef   `cbor:"2,keyasint,omitzero"`
+	State   model.TargetState `cbor:"3,keyasint,omitempty"`
+	Code    int32             `cbor:"4,keyasint,omitempty"`
 	// Canceled is true if the machine never started, because the run was stopped.
 	Canceled bool `cbor:"5,keyasint,omitempty"`
 	// SaltStates holds the hashes of the Salt states that failed, sorted (see salt_states.go).
@@ -86,21 +86,21 @@ const noMachine = ""
 
 func (r *run) machineResultAt(i uint32) machineResult {
 	t := r.targetAt(i)
-	wasSparedByKill := t.endReason() == saltpeter.ReasonRolloutKilled && t.GrantedMillis == 0
+	wasSparedByKill := t.endReason() == model.ReasonRolloutKilled && t.GrantedMillis == 0
 	return machineResult{
 		Machine:  t.machineName(),
 		Ref:      r.targetRef(i),
 		State:    t.State,
 		Code:     t.Code,
-		Canceled: wasSparedByKill || (t.State == saltpeter.NotStarted && t.endReason() == saltpeter.ReasonCanceled),
+		Canceled: wasSparedByKill || (t.State == model.NotStarted && t.endReason() == model.ReasonCanceled),
 	}
 }
 
-func (m *machineResult) isBusy() bool { return m.State == saltpeter.Overlapping }
+func (m *machineResult) isBusy() bool { return m.State == model.Overlapping }
 
 // ranCommand reports whether the command ran on the machine, or may have.
 func (m *machineResult) ranCommand() bool {
-	return m.State != saltpeter.NotStarted && m.State != saltpeter.Unreachable && !m.isBusy()
+	return m.State != model.NotStarted && m.State != model.Unreachable && !m.isBusy()
 }
 
 func compareMachineResults(a, b machineResult) int { return strings.Compare(a.Machine, b.Machine) }
@@ -177,7 +177,7 @@ func (s *state) newStart(j *job, r *run) start {
 		Manual:   r.isManual() && s.repairsManualStartsWithAnyValues(),
 		Planned:  r.PlannedMillis != 0,
 	}
-	if r.Cause == saltpeter.CauseCatchUp && j.CatchUp != nil {
+	if r.Cause == model.CauseCatchUp && j.CatchUp != nil {
 		st.CatchesUp = j.CatchUp.Run
 	}
 	return st
@@ -196,7 +196,7 @@ func (s *state) usesDefaultParameters(r *run) bool {
 // recordNewAttempt records a new run, as a new start or as a retry of an existing one.
 func (s *state) recordNewAttempt(j *job, r *run) {
 	switch {
-	case r.Cause == saltpeter.CauseExec: // a one-off command has no job that could fail
+	case r.Cause == model.CauseExec: // a one-off command has no job that could fail
 	case r.retryNumber() == 0:
 		j.addStart(s.newStart(j, r))
 	default:
@@ -215,7 +215,7 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 		return // the run is a one-off command, or a restore has abandoned its start
 	}
 	st.Running = false
-	if r.Class() == saltpeter.ClassSkipped {
+	if r.Class() == model.ClassSkipped {
 		j.SkippedRuns++
 	}
 	a.s.addResultsOfAttempt(st, r)
@@ -229,7 +229,7 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 
 	if duration := a.s.representativeDurationMillis(r); duration != 0 {
 		j.LastDurationMillis = duration
-		if r.State == saltpeter.RunOK && !a.s.leavesHangsToLeader() {
+		if r.State == model.RunOK && !a.s.leavesHangsToLeader() {
 			j.SuccessDurationMillis = duration
 		}
 	}
@@ -245,7 +245,7 @@ func (s *state) addResultsOfAttempt(st *start, r *run) {
 	if r.wasCanceledWhileWaiting() {
 		return
 	}
-	if r.Counts[saltpeter.Unmatched] == r.numTargets() && len(st.Machines) == 0 {
+	if r.Counts[model.Unmatched] == r.numTargets() && len(st.Machines) == 0 {
 		st.Machines = r.failuresWithoutMachines()
 		return
 	}
@@ -254,7 +254,7 @@ func (s *state) addResultsOfAttempt(st *start, r *run) {
 	var updates []machineResult
 	for _, machine := range r.machinesReplacedByAttempt() {
 		if i, isTarget := r.findMachine(machine); !isTarget || r.targetAt(i).State.IsSkipped() {
-			updates = append(updates, machineResult{Machine: machine, State: saltpeter.OK})
+			updates = append(updates, machineResult{Machine: machine, State: model.OK})
 		}
 	}
 	saltStates := r.failedSaltStatesByTarget()
@@ -274,16 +274,16 @@ func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate b
 	result = r.machineResultAt(i)
 
 	switch {
-	case t.State == saltpeter.OK:
+	case t.State == model.OK:
 		st.Succeeded++
 		return result, earlier != nil
-	case t.State == saltpeter.Unmatched:
-		result.State = saltpeter.OK
+	case t.State == model.Unmatched:
+		result.State = model.OK
 		return result, earlier != nil
 	case r.wasStoppedByUser(t) || !t.State.Final():
 		st.Excused += boolToInt(earlier == nil) // killing a retry doesn't excuse the failure that caused it
 		return result, false
-	case t.State == saltpeter.Unreachable && r.Cause == saltpeter.CauseCatchUp:
+	case t.State == model.Unreachable && r.Cause == model.CauseCatchUp:
 		return result, false // the scheduled start has counted that already
 	case earlier != nil:
 		// A machine that failed doesn't get a milder result by being off, busy or spared in the retry.
@@ -296,10 +296,10 @@ func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate b
 // wasStoppedByUser reports whether a user's kill of the whole run has ended its target t, and so excuses it.
 func (r *run) wasStoppedByUser(t *target) bool {
 	// A killed rollout is unfinished: some of its machines may be down, and the others have yet to follow.
-	if reason := t.endReason(); reason == saltpeter.ReasonRebootFailed || reason == saltpeter.ReasonRolloutKilled {
+	if reason := t.endReason(); reason == model.ReasonRebootFailed || reason == model.ReasonRolloutKilled {
 		return false
 	}
-	return t.State == saltpeter.Killed && r.KilledBy != "" && r.EndReason != saltpeter.ReasonReplaced &&
+	return t.State == model.Killed && r.KilledBy != "" && r.EndReason != model.ReasonReplaced &&
 		t.EndedMillis >= r.KilledMillis // or else it was killed on its own, before the run
 }
 
@@ -307,7 +307,7 @@ func (r *run) wasStoppedByUser(t *target) bool {
 func (st *start) updateMachines(updates []machineResult) {
 	if len(updates) > 0 {
 		merged := mergeSorted(st.Machines, updates, compareMachineResults)
-		st.Machines = slices.DeleteFunc(merged, func(m machineResult) bool { return m.State == saltpeter.OK })
+		st.Machines = slices.DeleteFunc(merged, func(m machineResult) bool { return m.State == model.OK })
 	}
 }
 
@@ -319,12 +319,12 @@ func (r *run) failuresWithoutMachines() (failures []machineResult) {
 		return nil
 	case len(machines) == 0:
 		machines = []string{noMachine}
-	case r.State != saltpeter.RunLaunchFailed:
+	case r.State != model.RunLaunchFailed:
 		return nil // a user named machines that the job doesn't match
 	}
 	for _, machine := range machines {
-		ref := saltpeter.TargetRef{Run: r.Num}
-		failures = append(failures, machineResult{Machine: machine, Ref: ref, State: saltpeter.NotStarted})
+		ref := model.TargetRef{Run: r.Num}
+		failures = append(failures, machineResult{Machine: machine, Ref: ref, State: model.NotStarted})
 	}
 	slices.SortFunc(failures, compareMachineResults)
 	return slices.CompactFunc(failures, func(a, b machineResult) bool { return a.Machine == b.Machine })
@@ -333,9 +333,9 @@ func (r *run) failuresWithoutMachines() (failures []machineResult) {
 // machinesReplacedByAttempt returns the machines whose failures no longer count, because the retry r has used other
 // machines in their place. The list has noMachine if r has made up for a failed launch.
 func (r *run) machinesReplacedByAttempt() []string {
-	allInMaintenance := r.Counts[saltpeter.InMaintenance] == r.numTargets()
+	allInMaintenance := r.Counts[model.InMaintenance] == r.numTargets()
 	switch {
-	case r.retryNumber() == 0 || allInMaintenance || r.State == saltpeter.RunKilled:
+	case r.retryNumber() == 0 || allInMaintenance || r.State == model.RunKilled:
 		return nil
 	case len(r.requestedMachines()) == 0:
 		return []string{noMachine}
@@ -355,14 +355,14 @@ func (a *applier) recordLateResult(j *job, r *run, i uint32) {
 	}
 
 	if earlier := st.resultOn(result.Machine); earlier != nil && earlier.Ref == result.Ref {
-		st.Succeeded += boolToInt(result.State == saltpeter.OK)
-		if result.State == saltpeter.Unmatched {
-			st.updateMachines([]machineResult{{Machine: result.Machine, State: saltpeter.OK}})
+		st.Succeeded += boolToInt(result.State == model.OK)
+		if result.State == model.Unmatched {
+			st.updateMachines([]machineResult{{Machine: result.Machine, State: model.OK}})
 		} else {
 			st.updateMachines([]machineResult{result})
 		}
 	}
-	if result.State == saltpeter.OK {
+	if result.State == model.OK {
 		j.mergeNewerResults(st, []machineResult{result})
 	}
 	a.updateProblemAfterLateResult(j, st, r, &result)
@@ -384,7 +384,7 @@ type startOutcome struct {
 }
 
 // outcomeOf returns the outcome of a start, counting its repairs. def has the thresholds that apply.
-func (j *job) outcomeOf(st *start, def *saltpeter.Job) (outcome startOutcome) {
+func (j *job) outcomeOf(st *start, def *model.Job) (outcome startOutcome) {
 	// A killed start has failed only if it would have with every excused machine ok.
 	ownSuccesses := st.Succeeded + st.Excused
 	succeeded := ownSuccesses
@@ -395,12 +395,12 @@ func (j *job) outcomeOf(st *start, def *saltpeter.Job) (outcome startOutcome) {
 		case j.isRepaired(st, m.Machine):
 			succeeded++
 			repairs += boolToInt(!m.isBusy())
-			repairedUnreachable += boolToInt(m.State == saltpeter.Unreachable)
+			repairedUnreachable += boolToInt(m.State == model.Unreachable)
 		case m.isBusy():
 			outcome.skippedBusy = true
 		default:
 			failed++
-			unreachable += boolToInt(m.State == saltpeter.Unreachable)
+			unreachable += boolToInt(m.State == model.Unreachable)
 		}
 	}
 	if succeeded+failed == 0 {
@@ -410,19 +410,19 @@ func (j *job) outcomeOf(st *start, def *saltpeter.Job) (outcome startOutcome) {
 	if succeeded > ownSuccesses {
 		unrepaired := outcomeByThresholds(
 			def, ownSuccesses, unreachable+repairedUnreachable, ownSuccesses+repairs+failed)
-		outcome.repaired = unrepaired.state != saltpeter.RunOK
+		outcome.repaired = unrepaired.state != model.RunOK
 	}
 
 	isOK := failed == 0
 	ignored := 0
 	if !isOK && hasThresholds(def) {
 		byThresholds := outcomeByThresholds(def, succeeded, unreachable, succeeded+failed)
-		isOK = byThresholds.state == saltpeter.RunOK
+		isOK = byThresholds.state == model.RunOK
 		ignored = byThresholds.ignored
 	}
 	if undone := min(j.countUndoneSuccesses(st), succeeded); undone > 0 {
 		now := outcomeByThresholds(def, succeeded-undone, unreachable, succeeded+failed)
-		outcome.undone = now.state != saltpeter.RunOK
+		outcome.undone = now.state != model.RunOK
 	}
 	outcome.failed = !isOK
 	outcome.succeeded = isOK && st.Excused == 0

@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file decides whether something may start. findObstacles looks at the job, and overlap.go at its other runs. What
@@ -23,7 +23,7 @@ import (
 type obstacles struct {
 	removed bool
 	// window is the maintenance window or pause, or nil.
-	window *saltpeter.Window
+	window *model.Window
 	// shadow is true if another scheduler starts the jobs of the group.
 	shadow bool
 }
@@ -33,21 +33,21 @@ const shadowModeText = "another scheduler starts the jobs of this group"
 
 // findObstacles returns what prevents a start of j with the given cause. covers reports whether a window covers the
 // time of the start.
-func (s *state) findObstacles(j *job, cause string, covers func(*saltpeter.Window) bool) obstacles {
-	ignoresPause := cause == saltpeter.CauseManual || cause == saltpeter.CauseRerun
-	isOneOff := cause == saltpeter.CauseExec && s.usesStarts() // its job is never in the configuration
+func (s *state) findObstacles(j *job, cause string, covers func(*model.Window) bool) obstacles {
+	ignoresPause := cause == model.CauseManual || cause == model.CauseRerun
+	isOneOff := cause == model.CauseExec && s.usesStarts() // its job is never in the configuration
 	return obstacles{
 		removed: !j.Active && !isOneOff,
 		shadow:  s.isInShadowMode(j.Group) && !isOneOff,
-		window: s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
+		window: s.windows.findBlockingWindow(j.Name, j.Group, func(w *model.Window) bool {
 			return !(w.Pause && ignoresPause) && covers(w)
 		}),
 	}
 }
 
 // activeAt returns a function for findObstacles that selects the windows that are in effect at the given time.
-func activeAt(unixMillis int64) func(*saltpeter.Window) bool {
-	return func(w *saltpeter.Window) bool { return isWindowActive(w, unixMillis) }
+func activeAt(unixMillis int64) func(*model.Window) bool {
+	return func(w *model.Window) bool { return isWindowActive(w, unixMillis) }
 }
 
 // describeObstacles returns a text about the first of the obstacles, or "" if there is none.
@@ -68,33 +68,33 @@ func (s *state) describeObstacles(o obstacles) string {
 // machines. It returns the zero Skip if the job can start.
 //
 // An empty machine list means all of the job's machines. For a retry, ignoredRun is the failed run, and otherwise nil.
-func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
-	cause := saltpeter.CauseAfter
+func (a *applier) checkJobCanStart(j *job, def *model.Job, machines []string, ignoredRun *run) model.Skip {
+	cause := model.CauseAfter
 	if ignoredRun != nil {
-		cause = saltpeter.CauseRetry
+		cause = model.CauseRetry
 	}
 	switch o := a.s.findObstacles(j, cause, activeAt(a.env.Millis)); {
 	case o.window != nil:
 		return newSkipForWindow(o.window)
 	case o.shadow:
-		return saltpeter.Skip{Reason: saltpeter.SkipShadow, Detail: shadowModeText}
+		return model.Skip{Reason: model.SkipShadow, Detail: shadowModeText}
 	default:
 		return a.checkOverlap(j, def, machines, ignoredRun)
 	}
 }
 
 // checkOverlap is the part of checkJobCanStart that looks at the job's other runs.
-func (a *applier) checkOverlap(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
+func (a *applier) checkOverlap(j *job, def *model.Job, machines []string, ignoredRun *run) model.Skip {
 	blocker := a.s.findOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)
 	if blocker.runID != "" && ignoredRun == nil && a.s.canQueueBehind(blocker, j, def) {
-		return saltpeter.Skip{} // the new run will wait in the queue instead of being skipped
+		return model.Skip{} // the new run will wait in the queue instead of being skipped
 	}
 	// Even if its runs may overlap, a job can only have a limited number of them.
 	if blocker.runID == "" && j.countActiveRunsExcept(ignoredRun) >= a.s.activeRunLimit(j) {
 		blocker.runID = a.s.newestActiveRunID(j)
 	}
 	if blocker.runID == "" {
-		return saltpeter.Skip{}
+		return model.Skip{}
 	}
 
 	skip := a.s.newOverlapSkip(blocker)
@@ -114,6 +114,6 @@ func (a *applier) stopRunOfAbsentJob(r *run) {
 // describeAbsentJob says that r's job was removed or has gone into shadow mode. Otherwise it returns "".
 func (s *state) describeAbsentJob(r *run) string {
 	j, _ := s.jobs.Get(r.Job)
-	noWindow := func(*saltpeter.Window) bool { return false }
+	noWindow := func(*model.Window) bool { return false }
 	return s.describeObstacles(s.findObstacles(j, r.Cause, noWindow))
 }

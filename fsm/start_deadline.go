@@ -3,8 +3,8 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A run can be held up, for example by a queue or an outage. A job's start_within setting limits how long after the
@@ -37,7 +37,7 @@ func (s *state) startDeadline(r *run) int64 {
 
 // definitionForStartDeadline returns the version of the job whose start_within setting applies to r. A queued run uses
 // the job's current definition. Any other run uses the definition that is recorded in the run.
-func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
+func (s *state) definitionForStartDeadline(r *run) *model.Job {
 	j, ok := s.jobs.Get(r.Job)
 	isConfigured := ok && j.Active
 	// Clusters that haven't activated Rules5 always use the run's own definition.

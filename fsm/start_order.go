@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Results are ordered by start, not by time. Once a newer start has run its command on a machine, no older start is
@@ -91,7 +91,7 @@ func (j *job) recordNewerResults(st *start, r *run) {
 
 // hasRunCommand reports whether the target has a result of its command, even if only an assumed one.
 func (t *target) hasRunCommand() bool {
-	return t.State.Final() && t.GrantedMillis != 0 && t.State != saltpeter.NotStarted && !t.State.IsSkipped()
+	return t.State.Final() && t.GrantedMillis != 0 && t.State != model.NotStarted && !t.State.IsSkipped()
 }
 
 func (j *job) mergeNewerResults(st *start, results []machineResult) {
@@ -99,7 +99,7 @@ func (j *job) mergeNewerResults(st *start, results []machineResult) {
 	for i := range results {
 		update := j.newerResultOn(results[i].Machine)
 		update.Start = max(update.Start, st.number())
-		if results[i].State == saltpeter.OK {
+		if results[i].State == model.OK {
 			update.OK = max(update.OK, st.number())
 			if st.Defaults {
 				update.DefaultOK = max(update.DefaultOK, st.number())
@@ -166,7 +166,7 @@ func (n *newerStarts) isFixed(machine string) bool {
 }
 
 func (n *newerStarts) isTakenOver(machine string) bool {
-	namesMachine := func(r *run) bool { return r.State == saltpeter.RunClaimed && slices.Contains(r.Machines, machine) }
+	namesMachine := func(r *run) bool { return r.State == model.RunClaimed && slices.Contains(r.Machines, machine) }
 	return n.yields &&
 		(n.anyUnfinishedRunHas(machine, (*target).isInProgress) || slices.ContainsFunc(n.unfinished, namesMachine))
 }

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file carries starts and problems over the two events that interrupt them: the activation of Rules6, before which
@@ -46,7 +46,7 @@ func (s *state) convertToStarts() {
 func (s *state) convertRunsToStarts(j *job) {
 	lastAttempts := s.runsAwaitingRetry(j.Name)
 	s.eachActiveRun(j.Name, func(r *run) bool {
-		if !r.State.Final() && r.Cause != saltpeter.CauseExec {
+		if !r.State.Final() && r.Cause != model.CauseExec {
 			lastAttempts = append(lastAttempts, r.Num)
 		}
 		return true
@@ -68,7 +68,7 @@ func (s *state) convertRunsToStarts(j *job) {
 		r, _ := s.runs.Get(num)
 		st := s.rebuildStart(j, r)
 		st.HasFailed = st.HasFailed || !st.Open
-		st.Late = j.Alert != nil && j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
+		st.Late = j.Alert != nil && j.Alert.Kind == model.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
 		s.convertNewerResults(j, st, r)
 		// If a finished start has no failure left, the older rules have already decided what follows from it.
 		if !st.Open && !j.outcomeOf(st, s.definitionOfRun(r)).failed {
@@ -93,7 +93,7 @@ func (s *state) convertNewerResults(j *job, st *start, r *run) {
 		switch {
 		case m.isBusy() || m.Machine == noMachine:
 		case !isOpen:
-			fixed = append(fixed, machineResult{Machine: m.Machine, State: saltpeter.OK})
+			fixed = append(fixed, machineResult{Machine: m.Machine, State: model.OK})
 		case failure.ConfirmedRun > r.Num:
 			takenOver = append(takenOver, *m)
 		}
@@ -125,7 +125,7 @@ func (s *state) convertFailuresToProblems(j *job) {
 		}
 
 		p := template
-		p.machineResult = machineResult{Machine: failure.Machine, State: saltpeter.NotStarted}
+		p.machineResult = machineResult{Machine: failure.Machine, State: model.NotStarted}
 		p.Start = failure.ConfirmedRun
 		switch {
 		case hasRun:
@@ -138,7 +138,7 @@ func (s *state) convertFailuresToProblems(j *job) {
 			s.attributeProblemToRun(&p, r)
 		case failure.Machine == noMachine: // a missed start has a run number, but no run
 			p.Kind = problemMissed
-			p.Text = saltpeter.SkipMissed.String()
+			p.Text = model.SkipMissed.String()
 			p.DueSecond = j.lastSkip.First
 			p.Count = 1
 		}
@@ -146,14 +146,14 @@ func (s *state) convertFailuresToProblems(j *job) {
 	}
 
 	// An alert without a failure is about lateness, or has lost its failure in a restore.
-	if j.Alert != nil && (j.Alert.Kind == saltpeter.AlertLate || len(problems) == 0) {
+	if j.Alert != nil && (j.Alert.Kind == model.AlertLate || len(problems) == 0) {
 		p := template
 		if r := s.runs.findByID(j.Alert.Run); r != nil {
 			s.attributeProblemToRun(&p, r)
 			p.DueSecond = s.scheduledMillis(r) / 1000
 		}
 		p.Text = j.Alert.Text
-		if j.Alert.Kind == saltpeter.AlertLate {
+		if j.Alert.Kind == model.AlertLate {
 			p.Kind = problemLate
 		}
 		problems = append(problems, p)
@@ -197,7 +197,7 @@ func (s *state) attributeProblemToRun(p *problem, r *run) {
 	p.Text = r.Text
 	p.Count = counts.Counted() - r.Ignored
 	p.Defaults = s.usesDefaultParameters(r)
-	p.OnlyOff = p.State == saltpeter.Unreachable
+	p.OnlyOff = p.State == model.Unreachable
 }
 
 func (r *run) targetIndexesByMachine() map[string]uint32 {
@@ -238,9 +238,9 @@ func (a *applier) abandonStarts() {
 // endFailuresWhereSucceeded ends the failures on the machines where the unfinished run r has already succeeded.
 func (a *applier) endFailuresWhereSucceeded(j *job, st *start, r *run) {
 	indexes := r.targetIndexesByMachine()
-	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
+	a.endProblems(j, r, func(p *problem) model.ProblemEnd {
 		i, isTarget := indexes[p.Machine]
-		return fixedIf(p.Kind == problemFailed && isTarget && r.targetAt(i).State == saltpeter.OK && p.canBeEndedBy(st))
+		return fixedIf(p.Kind == problemFailed && isTarget && r.targetAt(i).State == model.OK && p.canBeEndedBy(st))
 	})
 }
 
@@ -251,8 +251,8 @@ func (st *start) countRunningCommandsAsLost(r *run) *run {
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); !t.State.Final() && t.commandMayBeRunning() && !t.hasFlag(flagKilling) {
 			result := r.machineResultAt(i)
-			result.State = saltpeter.Lost
-			result.Code = int32(saltpeter.Lost.Code())
+			result.State = model.Lost
+			result.Code = int32(model.Lost.Code())
 			st.Excused -= boolToInt(st.resultOn(result.Machine) == nil)
 			lost = append(lost, result)
 		}
@@ -321,6 +321,6 @@ func (s *state) progressOf(j *job) []int64 {
 		return nil
 	}
 	r, _ := s.runs.Get(j.Runs[len(j.Runs)-1])
-	reported := r.Counts[saltpeter.OK] + r.Counts[saltpeter.Failed] + r.Counts[saltpeter.TimedOut]
+	reported := r.Counts[model.OK] + r.Counts[model.Failed] + r.Counts[model.TimedOut]
 	return []int64{r.ClaimedMillis, int64(reported)}
 }

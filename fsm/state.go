@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Readers work on immutable copies of the state, called views. Making a copy takes O(1), because the state's maps are
@@ -24,7 +24,7 @@ type state struct {
 	gen uint64
 	clusterMetadata
 
-	revision     *saltpeter.Revision                // the active configuration; immutable
+	revision     *model.Revision                    // the active configuration; immutable
 	settingsJSON []byte                             // revision.Settings, as committed in the log
 	limits       HistoryLimits                      // the limits on runs, derived from activeLimits
 	configDraft  *partialConfigUpload               // the configuration that is being uploaded, or nil
@@ -64,19 +64,19 @@ type state struct {
 	// lowered (see retain_delay.go).
 	activeLimits retentionLimits
 
-	windows windowSet                           // maintenance windows and pauses
-	nodes   orderedMap[string, NodeRecord]      // keyed by node ID
-	tokens  orderedMap[string, saltpeter.Token] // keyed by hash
+	windows windowSet                       // maintenance windows and pauses
+	nodes   orderedMap[string, NodeRecord]  // keyed by node ID
+	tokens  orderedMap[string, model.Token] // keyed by hash
 }
 
 // clusterMetadata holds the state's cluster-wide counters and lists. Snapshots store it in their first record. Its
 // slices are never modified in place.
 type clusterMetadata struct {
-	ClusterID  string             `cbor:"1,keyasint,omitempty"`
-	Epoch      uint64             `cbor:"2,keyasint,omitempty"` // increases with every restore or recovery
-	Index      uint64             `cbor:"3,keyasint,omitempty"` // log index of the last applied entry
-	LastRun    uint64             `cbor:"4,keyasint,omitempty"` // number of the newest run
-	LastLaunch saltpeter.LaunchID `cbor:"5,keyasint,omitempty"`
+	ClusterID  string         `cbor:"1,keyasint,omitempty"`
+	Epoch      uint64         `cbor:"2,keyasint,omitempty"` // increases with every restore or recovery
+	Index      uint64         `cbor:"3,keyasint,omitempty"` // log index of the last applied entry
+	LastRun    uint64         `cbor:"4,keyasint,omitempty"` // number of the newest run
+	LastLaunch model.LaunchID `cbor:"5,keyasint,omitempty"`
 	// FeedNext is the sequence number of the next event in the change feed.
 	FeedNext uint64 `cbor:"7,keyasint,omitempty"`
 	// FilesDigests lists the digests of the configuration files of recent revisions, newest last.
@@ -90,23 +90,23 @@ type clusterMetadata struct {
 	// HighestCode is the highest command code that was ever applied, or 0 if none was above BaseCode.
 	HighestCode Code `cbor:"20,keyasint,omitempty"`
 	// LaunchKeys records which cluster key each launch uses. It is sorted by the first launch that uses each key.
-	LaunchKeys []saltpeter.LaunchKey `cbor:"22,keyasint,omitempty"`
+	LaunchKeys []model.LaunchKey `cbor:"22,keyasint,omitempty"`
 	// LastOutputKey is the counter from which restored output gets its keys in the output store.
 	LastOutputKey uint64 `cbor:"23,keyasint,omitempty"`
 	// LastLossRound is the sequence number of the last LoseSegments command, which discards files that every node has
 	// lost. It serves to detect a repeated command.
 	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
 	// PastRevisions lists the recent configuration revisions, newest last.
-	PastRevisions []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"`
+	PastRevisions []model.PastRevision `cbor:"27,keyasint,omitempty"`
 	// RetentionClock is the time against which the age of runs is measured, in Unix milliseconds. It follows the wall
 	// clock in limited steps, and is 0 before the first Retain command.
 	RetentionClock int64 `cbor:"28,keyasint,omitempty"`
 	// Readers lists the change feed readers, sorted by name.
-	Readers []saltpeter.FeedReader `cbor:"29,keyasint,omitempty"`
+	Readers []model.FeedReader `cbor:"29,keyasint,omitempty"`
 	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
 	// modified.
-	AlertEvents   []saltpeter.Event       `cbor:"30,keyasint,omitempty"`
-	ClusterAlerts []saltpeter.Alert       `cbor:"31,keyasint,omitempty"` // open alerts that belong to no job
+	AlertEvents   []model.Event           `cbor:"30,keyasint,omitempty"`
+	ClusterAlerts []model.Alert           `cbor:"31,keyasint,omitempty"` // open alerts that belong to no job
 	PackDraft     partialOutputPack       `cbor:"32,keyasint,omitzero"`  // compacted output that is being uploaded
 	DelayedLimits previousRetentionLimits `cbor:"33,keyasint,omitzero"`  // the limits before one was lowered
 	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`  // how much output fits on the nodes' disks
@@ -132,10 +132,10 @@ type clusterMetadata struct {
 
 // jobDefinition is one version of a job's definition, identified by its digest.
 type jobDefinition struct {
-	digest           saltpeter.Digest
-	job              *saltpeter.Job
+	digest           model.Digest
+	job              *model.Job
 	encoded          []byte
-	usesWithEveryJob []string // job.Uses plus the resource saltpeter.AllJobsResource; nil for a one-off job
+	usesWithEveryJob []string // job.Uses plus the resource model.AllJobsResource; nil for a one-off job
 	// refs is the number of active jobs and retained runs that refer to the definition. It is modified in place, so
 	// views must not read it.
 	refs int
@@ -144,10 +144,10 @@ type jobDefinition struct {
 // job is the state of one job. When the job is removed from the configuration, this state remains, with Active false.
 type job struct {
 	gen    uint64
-	Name   string           `cbor:"1,keyasint"`
-	Group  string           `cbor:"2,keyasint,omitempty"`
-	Active bool             `cbor:"3,keyasint,omitempty"`
-	Digest saltpeter.Digest `cbor:"4,keyasint"`
+	Name   string       `cbor:"1,keyasint"`
+	Group  string       `cbor:"2,keyasint,omitempty"`
+	Active bool         `cbor:"3,keyasint,omitempty"`
+	Digest model.Digest `cbor:"4,keyasint"`
 	// Revision is the revision that introduced the current definition.
 	Revision uint64 `cbor:"5,keyasint,omitempty"`
 	// HighWaterMark is the newest scheduled time that has led to a run or a skip, in Unix seconds.
@@ -167,12 +167,12 @@ type job struct {
 	SkipSeriesOpen bool   `cbor:"14,keyasint,omitempty"`
 	SkippedTicks   uint64 `cbor:"15,keyasint,omitempty"`
 	// KnownFailure is set if a user has marked the job's failure as known. The value is immutable.
-	KnownFailure *saltpeter.KnownFailure `cbor:"16,keyasint,omitempty"`
+	KnownFailure *model.KnownFailure `cbor:"16,keyasint,omitempty"`
 	// Alert is the job's open alert, or nil. The value is immutable.
-	Alert *saltpeter.Alert `cbor:"17,keyasint,omitempty"`
+	Alert *model.Alert `cbor:"17,keyasint,omitempty"`
 	// FailureStreak counts consecutive failed runs and missed starts.
 	FailureStreak int `cbor:"18,keyasint,omitempty"`
-	// LastSuccessMillis and LastDurationMillis are described in [saltpeter.JobStatus]. They are 0 before Rules5.
+	// LastSuccessMillis and LastDurationMillis are described in [model.JobStatus]. They are 0 before Rules5.
 	LastSuccessMillis  int64 `cbor:"24,keyasint,omitempty"`
 	LastDurationMillis int64 `cbor:"25,keyasint,omitempty"`
 	// SucceededDeps lists the jobs that this job depends on (AfterAll) and that have succeeded since it last started.
@@ -194,8 +194,8 @@ type job struct {
 	// SuccessDurationMillis is the duration of the last successful run on all machines before Rules7, or 0.
 	SuccessDurationMillis int64 `cbor:"32,keyasint,omitempty"`
 	// SkippedRuns counts the runs that were skipped on all machines.
-	SkippedRuns uint64               `cbor:"33,keyasint,omitempty"`
-	LastChange  *saltpeter.JobChange `cbor:"34,keyasint,omitempty"`
+	SkippedRuns uint64           `cbor:"33,keyasint,omitempty"`
+	LastChange  *model.JobChange `cbor:"34,keyasint,omitempty"`
 
 	// NewestQueuedRun is the number of the newest run that was allowed to wait for earlier runs, or 0.
 	NewestQueuedRun uint64 `cbor:"35,keyasint,omitempty"`
@@ -210,10 +210,10 @@ type job struct {
 	// runsGen is the generation in which Runs was last copied. Only that generation may modify its elements.
 	runsGen uint64
 	// skips holds the older series of skipped runs. A series covers consecutive scheduled times.
-	skips []saltpeter.Skip
+	skips []model.Skip
 	// lastSkip is the newest series of skipped runs, or has Count 0 if there is none. It is extended in place, so it
 	// can't be part of skips, which views share.
-	lastSkip    saltpeter.Skip
+	lastSkip    model.Skip
 	outputBytes uint64 // output size of all of the job's runs
 	// trimCursor and untrimmed let retention find runs with output without scanning all runs. A run numbered below
 	// trimCursor has no output, unless it is in the untrimmed list.
@@ -238,7 +238,7 @@ type idempotencyRecord struct {
 	Key           string
 	Run           uint64
 	RunID         string
-	RequestDigest saltpeter.Digest
+	RequestDigest model.Digest
 	Millis        int64
 }
 
@@ -271,11 +271,11 @@ type lastRestoreResult struct {
 
 // partialConfigUpload collects a configuration that arrives in several ApplyConfig commands.
 type partialConfigUpload struct {
-	ID          string                    `cbor:"9,keyasint,omitempty"`
-	NextPart    int                       `cbor:"10,keyasint,omitempty"`
-	Jobs        []saltpeter.JobDigest     `cbor:"11,keyasint,omitempty"`
-	Maintenance saltpeter.FileMaintenance `cbor:"26,keyasint,omitzero"`
-	Files       []string                  `cbor:"45,keyasint,omitempty"`
+	ID          string                `cbor:"9,keyasint,omitempty"`
+	NextPart    int                   `cbor:"10,keyasint,omitempty"`
+	Jobs        []model.JobDigest     `cbor:"11,keyasint,omitempty"`
+	Maintenance model.FileMaintenance `cbor:"26,keyasint,omitzero"`
+	Files       []string              `cbor:"45,keyasint,omitempty"`
 }
 
 // partialMachineList collects the machines that match a run's job. A long list arrives in several SetTargets commands.
@@ -289,7 +289,7 @@ type partialMachineList struct {
 func newState(p runPackingConfig) *state {
 	s := &state{
 		gen:             1,
-		revision:        &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
+		revision:        &model.Revision{Settings: model.DefaultSettings()},
 		definitions:     newOrderedMap[string, *jobDefinition](),
 		jobs:            newOrderedMap[string, *job](),
 		runs:            newRunHistory(p),
@@ -310,7 +310,7 @@ func newState(p runPackingConfig) *state {
 		startKeys:       newOrderedMap[string, idempotencyRecord](),
 		startKeysByTime: newTimeIndex[string](),
 		nodes:           newOrderedMap[string, NodeRecord](),
-		tokens:          newOrderedMap[string, saltpeter.Token](),
+		tokens:          newOrderedMap[string, model.Token](),
 		clusterMetadata: clusterMetadata{FeedNext: 1},
 		windows:         newWindowSet(nil),
 	}
@@ -377,16 +377,16 @@ func (s *state) mutableRun(num uint64) *run { return s.runs.getMutableRun(num, s
 func (s *state) unfinishedRunNumbers() []uint64 { return s.unfinished.Keys() }
 
 // definitionOfRun returns the version of the job that r uses.
-func (s *state) definitionOfRun(r *run) *saltpeter.Job { return s.definitionByDigest(r.Digest).job }
+func (s *state) definitionOfRun(r *run) *model.Job { return s.definitionByDigest(r.Digest).job }
 
 // definitionByDigest returns the job definition with the given digest, or nil.
-func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
+func (s *state) definitionByDigest(d model.Digest) *jobDefinition {
 	def, _ := treeOfMap(s.definitions).Get(string(d[:]))
 	return def
 }
 
 // addDefinitionRef changes the reference count of a job definition by delta. It never deletes the definition.
-func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
+func (s *state) addDefinitionRef(d model.Digest, delta int) {
 	def := s.definitionByDigest(d)
 	if def == nil {
 		return

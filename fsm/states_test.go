@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/manual"
 )
 
@@ -19,12 +19,12 @@ func TestStatesDoc(t *testing.T) {
 func targetTable() string {
 	var out strings.Builder
 	out.WriteString("| state | final | code | may be followed by |\n|---|---|---|---|\n")
-	for _, s := range saltpeter.TargetStates() {
+	for _, s := range model.TargetStates() {
 		code := ""
 		if s.Final() {
 			code = fmt.Sprint(s.Code())
 		}
-		if s == saltpeter.Failed {
+		if s == model.Failed {
 			code = "the command's"
 		}
 		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", s, yesOrBlank(s.Final()), code, joinStates(s.Successors()))
@@ -39,7 +39,7 @@ func yesOrBlank(b bool) string {
 	return ""
 }
 
-func joinStates(states []saltpeter.TargetState) string {
+func joinStates(states []model.TargetState) string {
 	var list []string
 	for _, s := range states {
 		list = append(list, s.String())
@@ -49,13 +49,13 @@ func joinStates(states []saltpeter.TargetState) string {
 
 // TestTargetStateTransitions checks the properties that the table of target states must always have.
 func TestTargetStateTransitions(t *testing.T) {
-	endsAfterSilence := map[saltpeter.TargetState][]saltpeter.TargetState{
-		saltpeter.Waiting:  {saltpeter.NotStarted, saltpeter.Unreachable},
-		saltpeter.Launched: {saltpeter.NotStarted, saltpeter.Unreachable},
-		saltpeter.Granted:  {saltpeter.Lost},
-		saltpeter.Started:  {saltpeter.Lost},
+	endsAfterSilence := map[model.TargetState][]model.TargetState{
+		model.Waiting:  {model.NotStarted, model.Unreachable},
+		model.Launched: {model.NotStarted, model.Unreachable},
+		model.Granted:  {model.Lost},
+		model.Started:  {model.Lost},
 	}
-	for _, s := range saltpeter.TargetStates() {
+	for _, s := range model.TargetStates() {
 		if s.Final() != (len(s.Successors()) == 0) {
 			t.Errorf("%s: Final = %t, successors %v; want final exactly if there are none",
 				s, s.Final(), s.Successors())
@@ -65,17 +65,17 @@ func TestTargetStateTransitions(t *testing.T) {
 				t.Errorf("%s lists successor %s, which is not allowed or not a later state", s, next)
 			}
 		}
-		if got, ok := saltpeter.ParseTargetState(s.String()); !ok || got != s {
+		if got, ok := model.ParseTargetState(s.String()); !ok || got != s {
 			t.Errorf("%s does not round-trip through ParseTargetState", s)
 		}
-		for _, to := range saltpeter.TargetStates() {
+		for _, to := range model.TargetStates() {
 			want := slices.Contains(endsAfterSilence[s], to)
 			if got := isValidEndForSilentMachine(s, to); got != want || (got && !s.CanBecome(to)) {
 				t.Errorf("silence in %s may end as %s: %t, want %t; CanBecome = %t", s, to, got, want, s.CanBecome(to))
 			}
 		}
 	}
-	if saltpeter.Waiting.CanBecome(saltpeter.Granted) || isReachableState(saltpeter.NotStarted, saltpeter.Granted) {
+	if model.Waiting.CanBecome(model.Granted) || isReachableState(model.NotStarted, model.Granted) {
 		t.Error("Granted is reachable without a launch")
 	}
 }

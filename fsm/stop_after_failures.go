@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job that runs in batches can set stop_after_failures. Once that many machines have failed, the run launches no more
@@ -35,27 +35,27 @@ func (s *state) describeReachedFailureLimit(r *run) string {
 func (a *applier) cancelTargetsNotLaunched(r *run, reason string) {
 	// No target before launchCursor is waiting.
 	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
-		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
-			a.endTarget(r, r.launchCursor, notStartedResult(saltpeter.ReasonCanceled, reason))
+		if r.targetAt(r.launchCursor).State == model.Waiting {
+			a.endTarget(r, r.launchCursor, notStartedResult(model.ReasonCanceled, reason))
 		}
 	}
 }
 
 // failedAndTotalMachines returns the two numbers needed to check the job's stop_after_failures setting: the number of
 // failed machines in the run, and the total number of machines that take part.
-func (r *run) failedAndTotalMachines(def *saltpeter.Job) (failed, total int) {
+func (r *run) failedAndTotalMachines(def *model.Job) (failed, total int) {
 	counts := &r.Counts
 	total = counts.Total() - counts.Skipped()
 	if r.wasCanceledWhileWaiting() {
 		return 0, total
 	}
-	notOK := counts.Counted() - int(counts[saltpeter.OK])
+	notOK := counts.Counted() - int(counts[model.OK])
 
 	// No unreachable machine counts if the job tolerates that many. The same holds for a catch-up run, which only runs
 	// on machines that were unreachable before.
-	unreachable := int(counts[saltpeter.Unreachable])
+	unreachable := int(counts[model.Unreachable])
 	tolerated := def.Unreachable.CompareRatio(unreachable, total) <= 0
-	if tolerated || r.Cause == saltpeter.CauseCatchUp {
+	if tolerated || r.Cause == model.CauseCatchUp {
 		return notOK - unreachable, total
 	}
 

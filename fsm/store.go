@@ -8,9 +8,10 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/spill"
+
+	"github.com/syscollective/saltpeter/internal/storage/entry"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/spill"
 )
 
 // ErrHalted is wrapped by every error from a Store that has halted. A Store halts if it doesn't understand a log entry,

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/syscollective/saltpeter/internal/outlog"
+import "github.com/syscollective/saltpeter/internal/storage/outlog"
 
 // outputAndFeedWriter lets commands write to a Store's output store and change feed. It implements outputAndFeedSink.
 // Any error halts the Store.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newLetter is from Unicode 16. The released nodes, built with Go 1.26, don't know it.
@@ -14,7 +14,7 @@ func TestNewLetterInParameterIsRejectedAsByReleasedNodes(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules8{})
 	job := plannedJob()
 	job.Parameters["V"] = `[\pL\d]+`
-	h.configure(saltpeter.DefaultSettings(), job)
+	h.configure(model.DefaultSettings(), job)
 	plan := planCommand("key", plannedAt)
 	plan.Request.Parameters["V"] = newLetter
 	id := h.applyWith(Envelope{Millis: h.now, Actor: "ann"}, plan).(RunStarted).RunID
@@ -28,7 +28,7 @@ func TestNewLetterInParameterIsRejectedAsByReleasedNodes(t *testing.T) {
 
 func TestNewLetterInMaintenanceIsQuotedAsByReleasedNodes(t *testing.T) {
 	h := newHarnessWithRules(t, &Rules8{})
-	window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: newLetter}
+	window := model.Window{Scope: model.ScopeMachine, Name: newLetter}
 
 	mustAccept(t, h.applyWith(Envelope{Millis: h.now}, &SetWindow{Window: window}))
 

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file has the View's methods for the cluster as a whole. See view_jobs.go for jobs, and view_runs.go for runs and
@@ -24,13 +24,13 @@ func (v *View) Epoch() uint64 { return v.s.Epoch }
 func (v *View) ClusterID() string { return v.s.ClusterID }
 
 // Settings returns the active settings.
-func (v *View) Settings() *saltpeter.Settings { return &v.s.revision.Settings }
+func (v *View) Settings() *model.Settings { return &v.s.revision.Settings }
 
 // Revision returns the active configuration revision. Its number is 0 if no configuration has been applied yet.
-func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
+func (v *View) Revision() *model.Revision { return v.s.revision }
 
 // History returns the most recent configuration revisions, newest last, including the active one.
-func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
+func (v *View) History() []model.PastRevision { return v.s.PastRevisions }
 
 // HasAppliedConfigDigest reports whether the digest matches the files of the active configuration, or of a recent one.
 func (v *View) HasAppliedConfigDigest(digest string) bool {
@@ -61,8 +61,8 @@ func (v *View) DroppedEarly() uint64 { return v.s.DroppedEarly }
 
 // Windows returns the maintenance windows and pauses, including recently ended ones, in the order in which they were
 // set.
-func (v *View) Windows() []saltpeter.Window {
-	out := make([]saltpeter.Window, len(v.s.windows.list))
+func (v *View) Windows() []model.Window {
+	out := make([]model.Window, len(v.s.windows.list))
 	for i, w := range v.s.windows.list {
 		out[i] = *w
 	}
@@ -79,8 +79,8 @@ func (v *View) KeptFrom(machine string, nowMillis int64) string {
 }
 
 // Keeps reports whether a pause or a maintenance window keeps the given job from running at nowMillis.
-func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
-	isActive := func(w *saltpeter.Window) bool { return isWindowActive(w, nowMillis) }
+func (v *View) Keeps(job *model.Job, nowMillis int64) bool {
+	isActive := func(w *model.Window) bool { return isWindowActive(w, nowMillis) }
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, isActive) != nil
 }
 
@@ -88,16 +88,16 @@ func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
 func (v *View) Nodes() []NodeRecord { return v.s.nodes.Values() }
 
 // Token returns the token with the given hash, even if it is revoked or expired.
-func (v *View) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
+func (v *View) Token(hash model.Digest) (model.Token, bool) {
 	return v.s.tokens.Get(string(hash[:]))
 }
 
 // Tokens returns all tokens, including recently revoked ones, in no particular order.
-func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
+func (v *View) Tokens() []model.Token { return v.s.tokens.Values() }
 
 // LaunchKey returns the ID of the cluster key that applies to the given launch. The launch does not need to have
 // happened yet. LaunchKey returns "" if the launch is older than all known keys.
-func (v *View) LaunchKey(id saltpeter.LaunchID) string {
+func (v *View) LaunchKey(id model.LaunchID) string {
 	if i := v.s.clusterKeyIndexForLaunch(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
 	}
@@ -109,8 +109,8 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 //
 // It includes only runs whose command may still be running at nowMillis, because those runs still need their key. A run
 // with a lost machine is included for a week after the run ends.
-func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
-	out := make(map[string][]*saltpeter.Run)
+func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*model.Run {
+	out := make(map[string][]*model.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
 			key := v.LaunchKey(b.Launch)

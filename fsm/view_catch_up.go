@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A job with the catch_up setting waits for the machines that were unreachable in its scheduled run, and runs on them
@@ -43,7 +43,7 @@ func (s *state) firstCatchUpMachineOfNextJob(job string) (first machineAwaitingC
 // AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late, sorted by
 // name. untilMillis is their deadline, in Unix milliseconds. The list is nil if the job is not waiting for any machine
 // of this run.
-func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64) {
+func (v *View) AwaitedMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64) {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
 		return nil, 0
@@ -64,7 +64,7 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 // never waited.
 //
 // The run must have been started by the schedule, and must have finished.
-func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
+func (v *View) CatchUpEndText(run *model.Run, nowMillis int64) string {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {
 		return ""

@@ -3,24 +3,24 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // JobCount returns the number of jobs in the active configuration.
 func (v *View) JobCount() int { return len(v.s.revision.Jobs) }
 
 // Job returns the status of the named job, or false if the job is not in the active configuration.
-func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
+func (v *View) Job(name string) (model.JobStatus, bool) {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || !j.Active {
-		return saltpeter.JobStatus{}, false
+		return model.JobStatus{}, false
 	}
 	return v.jobStatus(j), true
 }
 
 // Jobs calls yield for each job in the active configuration, sorted by name. It skips all names up to and including the
 // after argument.
-func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+func (v *View) Jobs(after string, yield func(model.JobStatus) bool) {
 	v.s.jobs.Ascend(after, func(name string, j *job) bool {
 		if name == after || !j.Active {
 			return true
@@ -42,7 +42,7 @@ func (v *View) InactiveJobs(yield func(name, group string)) {
 
 // Definition returns the job definition with the given digest. Old definitions remain available while a run refers to
 // them.
-func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+func (v *View) Definition(d model.Digest) (*model.Job, bool) {
 	def := v.s.definitionByDigest(d)
 	if def == nil {
 		return nil, false
@@ -51,7 +51,7 @@ func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 }
 
 // Skips returns a job's history of skipped runs, oldest first. Each element covers consecutive scheduled times.
-func (v *View) Skips(name string) []saltpeter.Skip {
+func (v *View) Skips(name string) []model.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok {
 		return nil
@@ -59,9 +59,9 @@ func (v *View) Skips(name string) []saltpeter.Skip {
 	return j.skipHistory()
 }
 
-func (v *View) jobStatus(j *job) saltpeter.JobStatus {
+func (v *View) jobStatus(j *job) model.JobStatus {
 	historyAtLimit := len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j)
-	status := saltpeter.JobStatus{
+	status := model.JobStatus{
 		Job:                v.s.definitionByDigest(j.Digest).job,
 		Digest:             j.Digest,
 		Revision:           j.Revision,
@@ -95,12 +95,12 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	if j.StatusRun != 0 {
 		status.LastEnd = v.runShownAsJobStatus(j)
 	}
-	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
+	if status.LastEnd != nil && status.LastEnd.State != model.RunOK {
 		status.FailsOn = v.s.failingMachines(j.Name) // before Rules6
 	}
 	j.addProblemsToStatus(&status)
 
-	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
+	for _, w := range v.s.windows.forScope(model.ScopeJob, j.Name) {
 		other := status.Paused // of several owners' pauses, the one that ends last says when the job starts again
 		endsLater := other == nil || w.End() == 0 || (other.End() != 0 && w.End() >= other.End())
 		if w.Pause && !isCanceled(w) && endsLater {
@@ -115,7 +115,7 @@ const maxLookBackRuns = 200
 
 // runShownAsJobStatus returns the run whose outcome users see as the job's status, or nil if there is none. This is
 // normally j.StatusRun. If that run has been or will be retried, an earlier run is shown instead.
-func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
+func (v *View) runShownAsJobStatus(j *job) *model.Run {
 	statusRun, _ := v.Run(j.StatusRun)
 	if statusRun == nil || !statusRun.TriedAgain() {
 		return statusRun

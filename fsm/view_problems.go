@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file describes a job's problems, for its status and for the events that report them.
@@ -14,13 +14,13 @@ const maxListedMachines = 20
 
 // summarizeProblems describes problems of one kind. Those in news come first. It also returns the problem that
 // represents them all, which is the newest of news if there are any. The two lists must not both be empty.
-func summarizeProblems(news, others []*problem) (summary saltpeter.JobProblem, newest *problem) {
+func summarizeProblems(news, others []*problem) (summary model.JobProblem, newest *problem) {
 	candidates := others
 	if len(news) > 0 {
 		candidates = news
 	}
 	newest = slices.MaxFunc(candidates, func(a, b *problem) int { return cmp.Compare(a.Run, b.Run) })
-	summary = saltpeter.JobProblem{
+	summary = model.JobProblem{
 		Kind:      newest.Kind.alertKind(),
 		Run:       newest.RunID,
 		Blocked:   newest.Kind == problemBlocked,
@@ -47,19 +47,19 @@ func summarizeProblems(news, others []*problem) (summary saltpeter.JobProblem, n
 	return summary, newest
 }
 
-func (p *problem) exportMachine() saltpeter.ProblemMachine {
-	return saltpeter.ProblemMachine{Name: p.Machine, Ref: p.Ref, State: p.State, Code: int(p.Code), End: p.End}
+func (p *problem) exportMachine() model.ProblemMachine {
+	return model.ProblemMachine{Name: p.Machine, Ref: p.Ref, State: p.State, Code: int(p.Code), End: p.End}
 }
 
 // newAlertEvent returns the event that reports problems of one kind. The caller must address it.
-func (j *job) newAlertEvent(news, others []*problem, report saltpeter.ProblemReport) saltpeter.Event {
+func (j *job) newAlertEvent(news, others []*problem, report model.ProblemReport) model.Event {
 	var newest *problem
 	report.Problem, newest = summarizeProblems(news, others)
-	e := saltpeter.Event{
-		Type:    saltpeter.EventAlertRaised,
+	e := model.Event{
+		Type:    model.EventAlertRaised,
 		State:   string(report.Problem.Kind),
 		Run:     newest.RunID,
-		Ref:     saltpeter.TargetRef{Run: newest.Run},
+		Ref:     model.TargetRef{Run: newest.Run},
 		Text:    newest.Text,
 		Code:    int(newest.DueSecond),
 		Counted: newest.Count,
@@ -103,7 +103,7 @@ func (j *job) openProblemsOfWorstKind(matches func(*problem) bool) []*problem {
 }
 
 // currentAlertEvent returns an event that describes the job's current problems. The job must have an alert.
-func (j *job) currentAlertEvent(report saltpeter.ProblemReport) saltpeter.Event {
+func (j *job) currentAlertEvent(report model.ProblemReport) model.Event {
 	// Problems that are marked or were held back are named only if nothing else keeps the alert open.
 	for _, matches := range [...]func(*problem) bool{isReportedAndUnmarked, anyProblem} {
 		if problems := j.openProblemsOfWorstKind(matches); len(problems) > 0 {
@@ -111,7 +111,7 @@ func (j *job) currentAlertEvent(report saltpeter.ProblemReport) saltpeter.Event 
 		}
 	}
 	report.Update = true
-	return saltpeter.Event{Type: saltpeter.EventAlertRaised, State: string(j.Alert.Kind), Report: &report}
+	return model.Event{Type: model.EventAlertRaised, State: string(j.Alert.Kind), Report: &report}
 }
 
 // withReportedOfSameKind adds the open problems of the same kind that were reported and have been marked since.
@@ -124,7 +124,7 @@ func (j *job) withReportedOfSameKind(problems []*problem) []*problem {
 }
 
 // listEndedProblems returns the first few machines whose reported problems have ended, and the number of all.
-func (j *job) listEndedProblems() (machines []saltpeter.ProblemMachine, count int) {
+func (j *job) listEndedProblems() (machines []model.ProblemMachine, count int) {
 	for i := range j.Problems {
 		p := &j.Problems[i]
 		if p.isOpen() || !p.Reported || p.Kind != problemFailed || p.Machine == noMachine {
@@ -151,7 +151,7 @@ func (j *job) newestNews() (newest *problem) {
 }
 
 // addContextToReport adds the job's news, its other problems and its suspended failures to a report.
-func (j *job) addContextToReport(report *saltpeter.ProblemReport) {
+func (j *job) addContextToReport(report *model.ProblemReport) {
 	report.News = j.Reports.News
 	report.EndedNews = j.Reports.EndedNews
 	report.WasMarked = j.Reports.WasMarked
@@ -173,12 +173,12 @@ func (j *job) addContextToReport(report *saltpeter.ProblemReport) {
 
 // AlertEvent returns an event that describes the current problems of a job. It returns false if the job has no open
 // alert, or if the cluster has not activated Rules6.
-func (v *View) AlertEvent(job string) (saltpeter.Event, bool) {
+func (v *View) AlertEvent(job string) (model.Event, bool) {
 	j, ok := v.s.jobs.Get(job)
 	if !ok || j.Alert == nil || !v.s.usesStarts() {
-		return saltpeter.Event{}, false
+		return model.Event{}, false
 	}
-	e := j.currentAlertEvent(saltpeter.ProblemReport{Unsteady: j.Reports.Pace.Unsteady()})
+	e := j.currentAlertEvent(model.ProblemReport{Unsteady: j.Reports.Pace.Unsteady()})
 	if newest := j.newestNews(); newest != nil { // Alertmanager may not have passed that on yet
 		isNews := func(p *problem) bool { return p.Reported && p.News == newest.News }
 		others := j.openProblemsOfKind(newest.Kind, func(p *problem) bool { return p.Reported && !isNews(p) })
@@ -188,11 +188,11 @@ func (v *View) AlertEvent(job string) (saltpeter.Event, bool) {
 	return v.s.addressAlertEvent(j, e, j.Alert.Channels), true
 }
 
-// maxFailingMachines is the maximum number of machines in [saltpeter.JobStatus.FailsOn].
+// maxFailingMachines is the maximum number of machines in [model.JobStatus.FailsOn].
 const maxFailingMachines = 200
 
 // addProblemsToStatus fills in the fields of a job's status that describe its open problems.
-func (j *job) addProblemsToStatus(status *saltpeter.JobStatus) {
+func (j *job) addProblemsToStatus(status *model.JobStatus) {
 	if len(j.Suspended) > 0 && !j.hasOpenProblem(anyProblem) {
 		status.Known = nil // the mark waits with the failures
 	}
@@ -222,17 +222,17 @@ func (j *job) addProblemsToStatus(status *saltpeter.JobStatus) {
 }
 
 // OpenFailures returns all machines on which the job is failing, sorted by name. It returns none before Rules3.
-func (v *View) OpenFailures(job string) (failures []saltpeter.OpenFailure) {
+func (v *View) OpenFailures(job string) (failures []model.OpenFailure) {
 	v.s.eachOpenFailure(job, func(legacy openFailure) bool {
 		if legacy.ConfirmedRun != 0 {
-			failures = append(failures, saltpeter.OpenFailure{Machine: legacy.Machine, Run: legacy.ConfirmedRun})
+			failures = append(failures, model.OpenFailure{Machine: legacy.Machine, Run: legacy.ConfirmedRun})
 		}
 		return true
 	})
 	if j, ok := v.s.jobs.Get(job); ok {
 		failures = slices.Grow(failures, len(j.Problems))
 		for _, p := range j.openProblemsOfKind(problemFailed, anyProblem) {
-			failures = append(failures, saltpeter.OpenFailure{
+			failures = append(failures, model.OpenFailure{
 				Machine: p.Machine, Run: cmp.Or(p.Ref.Run, p.Run), State: p.State, Streak: p.Streak,
 			})
 		}

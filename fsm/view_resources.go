@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Resources returns each resource with the runs that hold its slots and the runs that wait for one.
-func (v *View) Resources() (list []saltpeter.ResourceUse) {
+func (v *View) Resources() (list []model.ResourceUse) {
 	settings := &v.s.revision.Settings
 	names := settings.ResourceNames()
 	if len(names) == 0 {
@@ -19,7 +19,7 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 
 	runNums := v.s.runsThatMayUseSlots()
 	for _, name := range names {
-		use := saltpeter.ResourceUse{Name: name, Resource: settings.Resources[name]}
+		use := model.ResourceUse{Name: name, Resource: settings.Resources[name]}
 		for _, num := range runNums {
 			v.addSlotUsage(&use, num)
 		}
@@ -34,7 +34,7 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 
 // compareQueuePositions compares two runs by their position in the queue for a fleet-wide resource. The run that holds
 // fewer slots comes first.
-func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
+func (v *View) compareQueuePositions(a, b model.SlotUsage) int {
 	runA := v.s.runs.findByID(a.Run)
 	runB := v.s.runs.findByID(b.Run)
 	return cmp.Or(
@@ -45,19 +45,19 @@ func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
 
 // addSlotUsage adds a run to a resource's usage report, if the run uses that resource. The run is listed in use.Holders
 // if some of its machines hold a slot, and in use.Waiting if some are waiting for one.
-func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
+func (v *View) addSlotUsage(use *model.ResourceUse, num uint64) {
 	r, _ := v.s.runs.Get(num)
 	if !slices.Contains(v.s.resourcesOf(r), use.Name) {
 		return
 	}
 	if n := r.numTargetsHoldingSlots(); n > 0 {
 		use.Used += n
-		holder := saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n, Lost: len(r.LostHolders)}
+		holder := model.SlotUsage{Run: r.ID, Job: r.Job, Machines: n, Lost: len(r.LostHolders)}
 		use.Holders = append(use.Holders, holder)
 	}
 
 	if n := r.numTargetsWaitingPastSplayDelay(); n > 0 {
-		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
+		use.Waiting = append(use.Waiting, model.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 }
 
@@ -66,11 +66,11 @@ func (r *run) numTargetsWaitingPastSplayDelay() int {
 	// The targets whose delay is not over come last in the run's list.
 	stillDelayed := 0
 	for i := r.numTargetsPastSplayDelay(); i < r.numTargets(); i++ {
-		if r.targetAt(i).State == saltpeter.Waiting {
+		if r.targetAt(i).State == model.Waiting {
 			stillDelayed++
 		}
 	}
-	return int(r.Counts[saltpeter.Waiting]) - stillDelayed
+	return int(r.Counts[model.Waiting]) - stillDelayed
 }
 
 // UsesOf returns the names of the resources that a run uses.
@@ -95,7 +95,7 @@ func (v *View) FindsPlace(num uint64) bool {
 	// No target before launchCursor is waiting, and the targets whose delay is over come first.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		switch t := r.targetAt(i); {
-		case t.State != saltpeter.Waiting:
+		case t.State != model.Waiting:
 		case slots.hasSlotFor(t.machineName(), numPicked), slots.describeLostSlot(t.machineName()) != "":
 			return true
 		case v.s.mustGoBeforeLaterTargets(r, t):
@@ -162,7 +162,7 @@ func (v *View) WaitsFor(num uint64) string {
 // describeResourceWait names a resource that r waits for, and gives r's place in the queue, such as "db (3rd in line)".
 func (s *state) describeResourceWait(r *run, resource string) string {
 	text := resource
-	if resource == saltpeter.AllJobsResource {
+	if resource == model.AllJobsResource {
 		text = "the limit for all jobs"
 	}
 	machine := s.machineOfResourceQueue(r, resource)

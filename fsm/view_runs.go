@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // Run returns the run with the given number.
-func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
+func (v *View) Run(num uint64) (*model.Run, bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil, false
@@ -15,7 +15,7 @@ func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
 }
 
 // RunByID returns the run with the given ID.
-func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
+func (v *View) RunByID(id string) (*model.Run, bool) {
 	r := v.s.runs.findByID(id)
 	if r == nil {
 		return nil, false
@@ -25,25 +25,25 @@ func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
 
 // Runs calls yield for each run with a number less than beforeNum, newest first. If beforeNum is 0, it starts at the
 // newest run.
-func (v *View) Runs(beforeNum uint64, yield func(*saltpeter.Run) bool) {
-	v.FindRuns(saltpeter.RunFilter{Before: beforeNum}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+func (v *View) Runs(beforeNum uint64, yield func(*model.Run) bool) {
+	v.FindRuns(model.RunFilter{Before: beforeNum}, func(r *model.Run, _ *model.Target) bool {
 		return yield(r)
 	})
 }
 
 // RunsOfJob calls yield for each run of the named job with a number less than beforeNum, newest first. If beforeNum is
 // 0, it starts at the newest run. The job may have been removed from the configuration.
-func (v *View) RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool) {
+func (v *View) RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool) {
 	if name == "" {
 		return // a filter without a job would match all runs
 	}
-	v.FindRuns(saltpeter.RunFilter{Job: name, Before: beforeNum}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	v.FindRuns(model.RunFilter{Job: name, Before: beforeNum}, func(r *model.Run, _ *model.Target) bool {
 		return yield(r)
 	})
 }
 
 // Unfinished calls yield for each unfinished run, oldest first.
-func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
+func (v *View) Unfinished(yield func(*model.Run) bool) {
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
 		return !ok || yield(r)
@@ -52,7 +52,7 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 
 // Backs calls yield for each run that lost contact with a machine and later found the command still running there. The
 // oldest run comes first. Such a run may already be marked as finished.
-func (v *View) Backs(yield func(*saltpeter.Run) bool) {
+func (v *View) Backs(yield func(*model.Run) bool) {
 	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
 		return !ok || yield(r)
@@ -66,7 +66,7 @@ func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 }
 
 // HasIdempotencyKey reports whether a manual run was started with this idempotency key. Since Rules6, a stored
-// key begins with the [saltpeter.Actor.KeyPrefix] of its caller.
+// key begins with the [model.Actor.KeyPrefix] of its caller.
 func (v *View) HasIdempotencyKey(key string) bool {
 	_, ok := v.s.startKeys.Get(key)
 	return ok
@@ -79,29 +79,29 @@ func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
 func (v *View) TargetCount() int { return v.s.targetCount }
 
 // Target returns the target that ref identifies.
-func (v *View) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
+func (v *View) Target(ref model.TargetRef) (model.Target, bool) {
 	r, ok := v.s.runs.Get(ref.Run)
 	if !ok || ref.Target >= r.numTargets() {
-		return saltpeter.Target{}, false
+		return model.Target{}, false
 	}
 	return r.exportTarget(ref.Target), true
 }
 
 // FindTarget returns the given machine's target in run number num.
-func (v *View) FindTarget(num uint64, machine string) (saltpeter.Target, bool) {
+func (v *View) FindTarget(num uint64, machine string) (model.Target, bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
-		return saltpeter.Target{}, false
+		return model.Target{}, false
 	}
 	i, ok := r.findMachine(machine)
 	if !ok {
-		return saltpeter.Target{}, false
+		return model.Target{}, false
 	}
 	return r.exportTarget(i), true
 }
 
 // TargetsOf calls yield for each target of a run in order, starting at firstIndex.
-func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Target) bool) {
+func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(model.Target) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
@@ -115,7 +115,7 @@ func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Tar
 
 // TargetsOfLaunchOnMachine returns the target that belongs to the given launch and machine, as a slice with one
 // element. It returns nil if there is no such target.
-func (v *View) TargetsOfLaunchOnMachine(id saltpeter.LaunchID, machine string) []saltpeter.Target {
+func (v *View) TargetsOfLaunchOnMachine(id model.LaunchID, machine string) []model.Target {
 	r := v.s.runs.findByLaunch(id)
 	if r == nil {
 		return nil
@@ -124,11 +124,11 @@ func (v *View) TargetsOfLaunchOnMachine(id saltpeter.LaunchID, machine string) [
 	if !ok || t.Launch != id {
 		return nil
 	}
-	return []saltpeter.Target{t}
+	return []model.Target{t}
 }
 
 // OutputKey returns the key of a target's output in the output store, or false if the run doesn't exist.
-func (v *View) OutputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
+func (v *View) OutputKey(ref model.TargetRef) (outlog.Key, bool) {
 	r, ok := v.s.runs.Get(ref.Run)
 	if !ok {
 		return outlog.Key{}, false
@@ -136,10 +136,10 @@ func (v *View) OutputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
 	return outlog.Key{Run: r.outputStoreKey(), Target: ref.Target}, true
 }
 
-// exportTarget returns target i as a saltpeter.Target.
-func (r *run) exportTarget(i uint32) saltpeter.Target {
+// exportTarget returns target i as a model.Target.
+func (r *run) exportTarget(i uint32) model.Target {
 	t := r.targetAt(i)
-	out := saltpeter.Target{
+	out := model.Target{
 		Ref:           r.targetRef(i),
 		Machine:       t.machineName(),
 		State:         t.State,

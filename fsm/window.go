@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A maintenance window keeps runs from starting. Its scope is all jobs, a group, a job or a machine. A job's pause is
@@ -14,10 +14,10 @@ import (
 // Views share the stored windows, so a change always replaces a window with a modified copy.
 
 // isCanceled reports whether the maintenance window w has been canceled. If so, w.OffMillis says when.
-func isCanceled(w *saltpeter.Window) bool { return w.OffMillis != 0 }
+func isCanceled(w *model.Window) bool { return w.OffMillis != 0 }
 
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
-func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
+func isWindowActive(w *model.Window, unixMillis int64) bool {
 	// Only a window that was planned for later waits for its start time. Any other window begins as soon as it is
 	// committed, even if the current leader's clock is behind. A cancellation also takes effect at once.
 	startsLater := w.Planned && unixMillis < w.FromMillis
@@ -26,7 +26,7 @@ func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 
 // windowBlocksScheduledRun reports whether a maintenance window prevents a scheduled run. The tick argument is the
 // run's scheduled time in Unix seconds, which may be earlier than nowMillis.
-func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
+func windowBlocksScheduledRun(w *model.Window, tick, nowMillis int64) bool {
 	tickMillis := tick * 1000
 	// Unlike isWindowActive, ActiveAt only compares times, so it also sees a window that has been canceled since.
 	if isWindowActive(w, nowMillis) || w.ActiveAt(tickMillis) {
@@ -42,10 +42,10 @@ func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 
 // setWindow stores a maintenance window or a pause. If its owner has an equivalent one, setWindow updates that one
 // instead. It returns the stored window, and whether anything changed.
-func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, changed bool) {
+func (s *state) setWindow(win model.Window) (stored model.Window, changed bool) {
 	// A window that starts later replaces the one planned for the same time. A window that starts now replaces the
 	// active one; its FromMillis is the current time.
-	replaces := func(old *saltpeter.Window) bool {
+	replaces := func(old *model.Window) bool {
 		if win.Planned {
 			return old.Planned && !isCanceled(old) && old.FromMillis == win.FromMillis
 		}
@@ -69,15 +69,15 @@ func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, change
 
 // areEquivalentWindows reports whether two maintenance windows serve the same purpose, whatever their times. They must
 // have the same scope and name, the same kind (pause or maintenance), and the same source (files or user).
-func areEquivalentWindows(a, b *saltpeter.Window) bool {
+func areEquivalentWindows(a, b *model.Window) bool {
 	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
 
 // mayReplace reports whether a new window of the given owner may replace old. Before Rules10, the owner is empty.
-func mayReplace(owner string, old *saltpeter.Window) bool { return owner == "" || old.IsOwnedBy(owner) }
+func mayReplace(owner string, old *model.Window) bool { return owner == "" || old.IsOwnedBy(owner) }
 
 // canceledWindow returns a copy of w that is canceled at nowMillis.
-func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
+func canceledWindow(w *model.Window, nowMillis int64) *model.Window {
 	c := *w
 	c.OffMillis = nowMillis
 	return &c
@@ -85,27 +85,27 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 
 // selectWindowsToEnd returns the active and planned windows that the filter selects for the caller. It includes those
 // that were canceled at this instant, so that a repeated command gets the same answer.
-func (s *state) selectWindowsToEnd(f saltpeter.WindowFilter, caller string, nowMillis int64) []*saltpeter.Window {
-	windows := slices.DeleteFunc(slices.Clone(s.windows.forScope(f.Scope, f.Name)), func(w *saltpeter.Window) bool {
+func (s *state) selectWindowsToEnd(f model.WindowFilter, caller string, nowMillis int64) []*model.Window {
+	windows := slices.DeleteFunc(slices.Clone(s.windows.forScope(f.Scope, f.Name)), func(w *model.Window) bool {
 		return !w.IsOpen(nowMillis) && w.OffMillis != nowMillis
 	})
-	isClusters := func(w *saltpeter.Window) bool { return w.IsOwnedBy(saltpeter.ClusterOwner) }
+	isClusters := func(w *model.Window) bool { return w.IsOwnedBy(model.ClusterOwner) }
 	switch {
 	case !s.windowsHaveOwners():
 		f.Force, f.FromMillis = true, 0
 	case slices.ContainsFunc(windows, isClusters):
-		caller = saltpeter.ClusterOwner // anybody ends this window, and keeps their own
+		caller = model.ClusterOwner // anybody ends this window, and keeps their own
 	}
-	return slices.DeleteFunc(windows, func(w *saltpeter.Window) bool { return !f.Selects(w, caller) })
+	return slices.DeleteFunc(windows, func(w *model.Window) bool { return !f.Selects(w, caller) })
 }
 
 // carryOverWindows adds the old state's active and planned windows to the restored state s. A window that the backup
 // has too keeps its current end and reason.
 func (s *state) carryOverWindows(old *state, nowMillis int64) {
 	current := s.windowsAfterRenames(old, old.revision.Jobs, nowMillis)
-	isDropped := func(w *saltpeter.Window) bool { return w.File || !w.IsOpen(nowMillis) }
-	list := slices.DeleteFunc(slices.Clone(s.windows.list), func(w *saltpeter.Window) bool {
-		return slices.ContainsFunc(current.forScope(w.Scope, w.Name), func(c *saltpeter.Window) bool {
+	isDropped := func(w *model.Window) bool { return w.File || !w.IsOpen(nowMillis) }
+	list := slices.DeleteFunc(slices.Clone(s.windows.list), func(w *model.Window) bool {
+		return slices.ContainsFunc(current.forScope(w.Scope, w.Name), func(c *model.Window) bool {
 			isSame := areEquivalentWindows(w, c) && w.FromMillis == c.FromMillis && mayReplace(c.Owner, w)
 			return isSame && !isDropped(c)
 		})
@@ -147,11 +147,11 @@ const maxStoredWindows = 10_000
 // pruneWindows deletes the maintenance windows that ended long ago. If more than maxStoredWindows remain, it also
 // deletes recently ended ones to get down to that limit.
 func (s *state) pruneWindows(nowMillis int64) {
-	endedLongAgo := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < nowMillis-endedWindowTTLMillis }
+	endedLongAgo := func(w *model.Window) bool { return w.End() != 0 && w.End() < nowMillis-endedWindowTTLMillis }
 	list := slices.DeleteFunc(slices.Clone(s.windows.list), endedLongAgo)
 
 	excess := len(list) - maxStoredWindows
-	list = slices.DeleteFunc(list, func(w *saltpeter.Window) bool {
+	list = slices.DeleteFunc(list, func(w *model.Window) bool {
 		if excess <= 0 || w.IsOpen(nowMillis) {
 			return false
 		}

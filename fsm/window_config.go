@@ -3,12 +3,12 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. It leaves alone the
 // windows that users have set.
-func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, nowMillis int64, actor string) {
+func (s *state) syncConfigFileWindows(maintenance model.FileMaintenance, nowMillis int64, actor string) {
 	requested := s.windowsFromConfigFiles(maintenance)
 	missing := map[configFileWindowKey]bool{} // the requested windows for which no active window was found so far
 	for i := range requested {
@@ -42,31 +42,31 @@ func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, now
 }
 
 // windowsFromConfigFiles returns the maintenance windows that the configuration files define.
-func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []saltpeter.Window {
-	var list []saltpeter.Window
-	add := func(scope saltpeter.Scope, names ...string) {
+func (s *state) windowsFromConfigFiles(maintenance model.FileMaintenance) []model.Window {
+	var list []model.Window
+	add := func(scope model.Scope, names ...string) {
 		for _, name := range names {
 			// Clusters that haven't activated Rules1 don't support wildcards.
-			pattern := s.rulesActive(allowsWindowPatterns) && saltpeter.IsPattern(name)
-			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
+			pattern := s.rulesActive(allowsWindowPatterns) && model.IsPattern(name)
+			list = append(list, model.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
 		}
 	}
 	if maintenance.Global {
-		add(saltpeter.ScopeAll, "")
+		add(model.ScopeAll, "")
 	}
-	add(saltpeter.ScopeGroup, maintenance.Groups...)
-	add(saltpeter.ScopeJob, maintenance.Jobs...)
-	add(saltpeter.ScopeMachine, maintenance.Machines...)
+	add(model.ScopeGroup, maintenance.Groups...)
+	add(model.ScopeJob, maintenance.Jobs...)
+	add(model.ScopeMachine, maintenance.Machines...)
 	return list
 }
 
 // configFileWindowKey is the map key for a maintenance window that is defined in a configuration file.
 type configFileWindowKey struct {
-	scope   saltpeter.Scope
+	scope   model.Scope
 	name    string
 	pattern bool
 }
 
-func configFileWindowKeyOf(w *saltpeter.Window) configFileWindowKey {
+func configFileWindowKeyOf(w *model.Window) configFileWindowKey {
 	return configFileWindowKey{w.Scope, w.Name, w.Pattern}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // applyAs applies a command for an owner such as "token ann", one millisecond after the previous one.
@@ -40,7 +40,7 @@ func (h *harness) assertOpenWindows(want ...string) {
 }
 
 func stopMachine(name, reason string) *SetWindow {
-	return &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: name, Reason: reason}}
+	return &SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: name, Reason: reason}}
 }
 
 func TestWindowsOfDifferentOwnersOverlap(t *testing.T) {
@@ -50,11 +50,11 @@ func TestWindowsOfDifferentOwnersOverlap(t *testing.T) {
 	}
 	h.assertOpenWindows("login ann", "person ann", "token ann")
 
-	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"})
-	h.applyAs("person ann", &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"})
+	h.applyAs("token bob", &LiftWindow{Scope: model.ScopeMachine, Name: "m"})
+	h.applyAs("person ann", &LiftWindow{Scope: model.ScopeMachine, Name: "m"})
 	h.assertOpenWindows("login ann", "token ann")
 
-	result := h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m", Force: true})
+	result := h.applyAs("token bob", &LiftWindow{Scope: model.ScopeMachine, Name: "m", Force: true})
 	h.assertOpenWindows()
 	if ended := result.(LiftWindowResult).Ended; len(ended) != 2 || ended[0].Owner != "token ann" {
 		t.Errorf("ended = %+v, want both windows with their owners", ended)
@@ -70,7 +70,7 @@ func TestWindowsFromBeforeRules10KeepTheirOwners(t *testing.T) {
 	mustAccept(t, h.apply(&Rules10{}))
 
 	for i, owner := range owners {
-		off := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint("m", i)}
+		off := &LiftWindow{Scope: model.ScopeMachine, Name: fmt.Sprint("m", i)}
 		h.applyAs("token other", off)
 		h.applyAs("person deploy", off)
 		h.assertOpenWindows(owners[i:]...)
@@ -80,40 +80,40 @@ func TestWindowsFromBeforeRules10KeepTheirOwners(t *testing.T) {
 }
 
 func TestRestoreKeepsCurrentWindows(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("a"))
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("a"))
 	h.applyAs("token ann", stopMachine("changed", "old text"))
 	h.applyAs("token ann", stopMachine("ended", "backup's"))
 	parts := h.takeBackup(false)
 	h.applyAs("token ann", stopMachine("changed", "changed"))
-	h.applyAs("token ann", &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "ended"})
-	h.applyAs("token bob", &SetWindows{Windows: []saltpeter.Window{
-		{Scope: saltpeter.ScopeAll, Reason: "everything"},
-		{Scope: saltpeter.ScopeMachine, Name: "changed", Planned: true, FromMillis: h.now + 60_000, Reason: "planned"},
+	h.applyAs("token ann", &LiftWindow{Scope: model.ScopeMachine, Name: "ended"})
+	h.applyAs("token bob", &SetWindows{Windows: []model.Window{
+		{Scope: model.ScopeAll, Reason: "everything"},
+		{Scope: model.ScopeMachine, Name: "changed", Planned: true, FromMillis: h.now + 60_000, Reason: "planned"},
 	}})
 
 	mustAccept(t, h.restore("r", parts))
 
 	h.assertOpenWindows("backup's", "changed", "everything", "planned", "restored from a backup")
-	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
+	h.applyAs("token bob", &LiftWindow{Scope: model.ScopeAll})
 	h.assertOpenWindows("backup's", "changed", "everything", "planned")
-	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
+	h.applyAs("token bob", &LiftWindow{Scope: model.ScopeAll})
 	h.assertOpenWindows("backup's", "changed", "planned")
 }
 
 func TestWindowsFollowJobThatRestoreRenames(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("old"))
-	h.applyAs("token ann", &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "old", Reason: "both"}})
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("old"))
+	h.applyAs("token ann", &SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "old", Reason: "both"}})
 	parts := h.takeBackup(false)
-	h.configure(saltpeter.DefaultSettings(), testJob("new"))
+	h.configure(model.DefaultSettings(), testJob("new"))
 	h.applyAs("token bob", &SetWindow{
-		Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "new", Reason: "later"},
+		Window: model.Window{Scope: model.ScopeJob, Name: "new", Reason: "later"},
 	})
 
 	mustAccept(t, h.restore("r", parts))
-	h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
+	h.applyAs("token bob", &LiftWindow{Scope: model.ScopeAll})
 
 	h.assertOpenWindows("both", "later")
-	h.applyAs("token ann", &LiftWindow{Scope: saltpeter.ScopeJob, Name: "old"})
+	h.applyAs("token ann", &LiftWindow{Scope: model.ScopeJob, Name: "old"})
 	h.assertStoppedJobs("old")
 }
 
@@ -124,12 +124,12 @@ func TestAnybodyEndsWindowOfOlderRestoreOrRecovery(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarnessWithRules(t, &Rules9{})
-			h.configure(saltpeter.DefaultSettings(), testJob("a"))
+			h.configure(model.DefaultSettings(), testJob("a"))
 			beginEpoch(h)
 			mustAccept(t, h.apply(&Rules10{}))
-			h.applyAs("login tester", &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, Reason: "own"}})
+			h.applyAs("login tester", &SetWindow{Window: model.Window{Scope: model.ScopeAll, Reason: "own"}})
 
-			h.applyAs("token bob", &LiftWindow{Scope: saltpeter.ScopeAll})
+			h.applyAs("token bob", &LiftWindow{Scope: model.ScopeAll})
 
 			h.assertOpenWindows("own")
 		})
@@ -137,8 +137,8 @@ func TestAnybodyEndsWindowOfOlderRestoreOrRecovery(t *testing.T) {
 }
 
 func TestJobShowsPauseThatEndsLast(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("a"))
-	pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "a", Pause: true}
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("a"))
+	pause := model.Window{Scope: model.ScopeJob, Name: "a", Pause: true}
 	h.applyAs("token ann", &SetWindow{Window: pause})
 	pause.UntilMillis = h.now + 3000
 	h.applyAs("token bob", &SetWindow{Window: pause})

@@ -3,21 +3,21 @@ package fsm
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func newSetWindows(windows ...saltpeter.Window) *SetWindows { return &SetWindows{Windows: windows} }
+func newSetWindows(windows ...model.Window) *SetWindows { return &SetWindows{Windows: windows} }
 
-func machineWindows(names ...string) (list []saltpeter.Window) {
+func machineWindows(names ...string) (list []model.Window) {
 	for _, name := range names {
-		list = append(list, saltpeter.Window{
-			Scope: saltpeter.ScopeMachine, Name: name, Pattern: saltpeter.IsPattern(name),
+		list = append(list, model.Window{
+			Scope: model.ScopeMachine, Name: name, Pattern: model.IsPattern(name),
 		})
 	}
 	return list
 }
 
-func jobAllowingOverlap(name string) *saltpeter.Job {
+func jobAllowingOverlap(name string) *model.Job {
 	j := testJob(name)
 	j.AllowOverlap = true
 	return j
@@ -28,30 +28,30 @@ func jobAllowingOverlap(name string) *saltpeter.Job {
 func TestWindowPatternCoversNewNames(t *testing.T) {
 	h := newHarness(t)
 	windows := append(machineWindows("web-*", "db-1"),
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true},
-		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})
+		model.Window{Scope: model.ScopeJob, Name: "back*", Pattern: true},
+		model.Window{Scope: model.ScopeGroup, Name: "b?", Pattern: true})
 	mustAccept(t, h.apply(newSetWindows(windows...)))
 	free := testJob("free")
 	covered := testJob("backup")
 	grouped := testJob("x")
 	grouped.Group = "b1"
-	h.configure(saltpeter.DefaultSettings(), covered, free, grouped)
+	h.configure(model.DefaultSettings(), covered, free, grouped)
 
 	h.now += 10_000
 	for _, name := range []string{"backup", "x"} {
-		if res := h.claim(name, t0+10); res.Skip != saltpeter.SkipMaintenance {
+		if res := h.claim(name, t0+10); res.Skip != model.SkipMaintenance {
 			t.Errorf("claim of %s = %+v, want a maintenance skip", name, res)
 		}
 	}
 
 	r, _ := h.launchRun("free", t0+11, "web-new", "db-1", "db-2")
-	for i, want := range []saltpeter.TargetState{saltpeter.InMaintenance, saltpeter.InMaintenance, saltpeter.Launched} {
-		if got := h.target(saltpeter.TargetRef{Run: r.Num, Target: uint32(i)}).State; got != want {
+	for i, want := range []model.TargetState{model.InMaintenance, model.InMaintenance, model.Launched} {
+		if got := h.target(model.TargetRef{Run: r.Num, Target: uint32(i)}).State; got != want {
 			t.Errorf("machine %d is %s, want %s", i, got, want)
 		}
 	}
 
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
+	if got := h.apply(&LiftWindow{Scope: model.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
 		h.store.View().KeptFrom("web-new", h.now) != "" {
 		t.Errorf("LiftWindow = %+v, want 1 window lifted and web-new out of maintenance", got)
 	}
@@ -59,11 +59,11 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 
 func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
+	h.configure(model.DefaultSettings(), jobAllowingOverlap("j"))
 
 	h.now = (t0 + 10) * 1000
-	plan := newSetWindows(saltpeter.Window{
-		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 20) * 1000, UntilMillis: (t0 + 30) * 1000,
+	plan := newSetWindows(model.Window{
+		Scope: model.ScopeAll, Planned: true, FromMillis: (t0 + 20) * 1000, UntilMillis: (t0 + 30) * 1000,
 	})
 	mustAccept(t, h.apply(plan))
 	mustAccept(t, h.apply(plan))
@@ -76,7 +76,7 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 		skip bool
 	}{{19, false}, {20, true}, {29, true}, {30, false}} {
 		h.now = (t0+test.tick)*1000 + 3
-		if got := h.claim("j", t0+test.tick); (got.Skip == saltpeter.SkipMaintenance) != test.skip {
+		if got := h.claim("j", t0+test.tick); (got.Skip == model.SkipMaintenance) != test.skip {
 			t.Errorf("claim at %d s = %+v, want a maintenance skip only from 20 s to 29 s", test.tick, got)
 		}
 		if got := h.store.View().Windows(); len(got) != 1 {
@@ -89,30 +89,30 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 // a window does not affect one that is already active.
 func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
+	h.configure(model.DefaultSettings(), jobAllowingOverlap("j"))
 
 	h.now = (t0 + 10) * 1000
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
-		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
+	mustAccept(t, h.apply(newSetWindows(model.Window{
+		Scope: model.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
 	})))
 	h.now = (t0 + 12) * 1000
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
+	if got := h.apply(&LiftWindow{Scope: model.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 
 	h.now += 500
-	if got := h.claim("j", t0+11); got.Outcome != saltpeter.ClaimRun {
+	if got := h.claim("j", t0+11); got.Outcome != model.ClaimRun {
 		t.Errorf("claim of a tick before the cancellation = %+v, want a run", got)
 	}
 
 	h.now = (t0 + 61) * 1000
-	if got := h.claim("j", t0+61); got.Outcome != saltpeter.ClaimRun {
+	if got := h.claim("j", t0+61); got.Outcome != model.ClaimRun {
 		t.Errorf("claim of a tick in the canceled window = %+v, want a run", got)
 	}
 
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"})))
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
-		Scope: saltpeter.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
+	mustAccept(t, h.apply(newSetWindows(model.Window{Scope: model.ScopeMachine, Name: "m"})))
+	mustAccept(t, h.apply(newSetWindows(model.Window{
+		Scope: model.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
 	})))
 	if h.store.View().KeptFrom("m", h.now) == "" {
 		t.Error("planning a window ended the active one")
@@ -121,21 +121,21 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 
 func TestSetWindowsIsAtomic(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	tests := []struct {
 		name string
-		last saltpeter.Window
-		want saltpeter.ErrorCode
+		last model.Window
+		want model.ErrorCode
 	}{
-		{"a pause", saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
-			saltpeter.CodeInvalid},
-		{"all with a name", saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
-		{"a pattern without", saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pattern: true},
-			saltpeter.CodeInvalid},
-		{"over before it began", saltpeter.Window{
-			Scope: saltpeter.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9,
-		}, saltpeter.CodeInvalid},
+		{"a pause", model.Window{Scope: model.ScopeJob, Name: "j", Pause: true},
+			model.CodeInvalid},
+		{"all with a name", model.Window{Scope: model.ScopeAll, Name: "x"}, model.CodeInvalid},
+		{"a pattern without", model.Window{Scope: model.ScopeJob, Name: "j", Pattern: true},
+			model.CodeInvalid},
+		{"over before it began", model.Window{
+			Scope: model.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9,
+		}, model.CodeInvalid},
 	}
 
 	for _, test := range tests {
@@ -152,7 +152,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 	}
 	mustAccept(t, h.apply(newSetWindows(machineWindows(many...)...)))
 	mustAccept(t, h.apply(newSetWindows(machineWindows(many[3])...)))
-	mustReject(t, h.apply(newSetWindows(machineWindows("one-more*")...)), saltpeter.CodeConflict)
+	mustReject(t, h.apply(newSetWindows(machineWindows("one-more*")...)), model.CodeConflict)
 	mustAccept(t, h.apply(newSetWindows(machineWindows("one-more")...)))
 }
 
@@ -160,7 +160,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 // literally.
 func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 	h := newHarnessWithRules(t, noRules)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	jobs, settings := h.store.state.revision.Jobs, h.store.state.settingsJSON
 	apply := func(id string) {
@@ -170,7 +170,7 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 			Jobs:        jobs,
 			Settings:    settings,
 			FilesDigest: id,
-			Maintenance: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
+			Maintenance: model.FileMaintenance{Machines: []string{"web-*"}},
 		}))
 	}
 
@@ -191,10 +191,10 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 
 	h.now += 1000
 	mustAccept(t, h.apply(&MaintainFiles{
-		On:  saltpeter.FileMaintenance{Groups: []string{"g"}},
-		Off: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
+		On:  model.FileMaintenance{Groups: []string{"g"}},
+		Off: model.FileMaintenance{Machines: []string{"web-*"}},
 	}))
-	if h.store.View().KeptFrom("web-1", h.now) != "" || h.claim("j", t0+1).Skip != saltpeter.SkipMaintenance {
+	if h.store.View().KeptFrom("web-1", h.now) != "" || h.claim("j", t0+1).Skip != model.SkipMaintenance {
 		t.Errorf("windows = %+v, want web-* lifted and group g under maintenance", h.store.View().Windows())
 	}
 }

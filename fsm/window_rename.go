@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A revision renames a job if it removes that job, and adds one with the same work. If several removed jobs have that
 // work, those with the same schedule take precedence. The windows that name the job then move to its new name.
 
 // workKeys returns a key for what a job runs where, and one that also has its schedule.
-func workKeys(def *saltpeter.Job) (work, scheduledWork string) {
+func workKeys(def *model.Job) (work, scheduledWork string) {
 	fields := []any{def.Command, def.Function, def.Cwd, def.User, def.Env, def.TargetType, def.Targets}
 	work = string(must(json.Marshal(fields)))
 	return work, work + string(must(json.Marshal(def.Schedule)))
@@ -25,7 +25,7 @@ func (s *state) hasActiveJob(name string) bool {
 
 // windowsAfterRenames returns the windows of old, after they have followed the jobs that have another name in the
 // active revision of s. oldJobs lists the jobs of the revision before it, whose definitions are in old.
-func (s *state) windowsAfterRenames(old *state, oldJobs []saltpeter.JobDigest, nowMillis int64) windowSet {
+func (s *state) windowsAfterRenames(old *state, oldJobs []model.JobDigest, nowMillis int64) windowSet {
 	wasActive := make(map[string]bool, len(oldJobs))
 	isRemovedWork := map[string]bool{}
 	keysOfRemoved := map[string][2]string{}
@@ -54,7 +54,7 @@ func (s *state) windowsAfterRenames(old *state, oldJobs []saltpeter.JobDigest, n
 
 	list := slices.Clone(old.windows.list)
 	for i, w := range old.windows.list {
-		if w.Scope != saltpeter.ScopeJob || w.Pattern || !w.IsOpen(nowMillis) {
+		if w.Scope != model.ScopeJob || w.Pattern || !w.IsOpen(nowMillis) {
 			continue
 		}
 		keys := keysOfRemoved[w.Name]

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertStoppedJobs checks which of the active jobs are paused or under maintenance.
@@ -14,7 +14,7 @@ func (h *harness) assertStoppedJobs(want ...string) {
 	h.t.Helper()
 	var got []string
 	view := h.store.View()
-	view.Jobs("", func(status saltpeter.JobStatus) bool {
+	view.Jobs("", func(status model.JobStatus) bool {
 		if view.Keeps(status.Job, h.now) {
 			got = append(got, status.Job.Name)
 		}
@@ -27,32 +27,32 @@ func (h *harness) assertStoppedJobs(want ...string) {
 
 func (h *harness) pauseJob(name string) {
 	h.t.Helper()
-	mustAccept(h.t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: name, Pause: true}}))
+	mustAccept(h.t, h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: name, Pause: true}}))
 }
 
 func TestOnlyRenamedJobInheritsPause(t *testing.T) {
 	tests := []struct {
 		name string
-		edit func(*saltpeter.Job)
+		edit func(*model.Job)
 		want []string
 	}{
-		{"only the name", func(*saltpeter.Job) {}, []string{"new"}},
-		{"other file and schedule", func(j *saltpeter.Job) {
+		{"only the name", func(*model.Job) {}, []string{"new"}},
+		{"other file and schedule", func(j *model.Job) {
 			j.Group = "other"
 			j.Schedule.Sec = "0"
 		}, []string{"new"}},
-		{"other command", func(j *saltpeter.Job) { j.Command = "false" }, nil},
-		{"other targets", func(j *saltpeter.Job) { j.Targets = []string{"db-*"} }, nil},
-		{"other variables", func(j *saltpeter.Job) { j.Env = map[string]string{"CUSTOMER": "b"} }, nil},
+		{"other command", func(j *model.Job) { j.Command = "false" }, nil},
+		{"other targets", func(j *model.Job) { j.Targets = []string{"db-*"} }, nil},
+		{"other variables", func(j *model.Job) { j.Env = map[string]string{"CUSTOMER": "b"} }, nil},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("old"), testJob("twin"))
+			h := newConfiguredHarness(t, model.DefaultSettings(), testJob("old"), testJob("twin"))
 			h.pauseJob("old")
 			added := testJob("new")
 			test.edit(added)
 
-			h.configure(saltpeter.DefaultSettings(), added, testJob("twin"))
+			h.configure(model.DefaultSettings(), added, testJob("twin"))
 
 			h.assertStoppedJobs(test.want...)
 		})
@@ -60,38 +60,38 @@ func TestOnlyRenamedJobInheritsPause(t *testing.T) {
 }
 
 func TestRenamedJobIsResumedUnderItsNewName(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("old"))
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("old"))
 	h.pauseJob("old")
-	h.configure(saltpeter.DefaultSettings(), testJob("new"))
+	h.configure(model.DefaultSettings(), testJob("new"))
 	h.assertStoppedJobs("new")
 
-	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "new", Pause: true}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "new", Pause: true}))
 	h.assertStoppedJobs()
-	h.configure(saltpeter.DefaultSettings(), testJob("old"))
+	h.configure(model.DefaultSettings(), testJob("old"))
 	h.assertStoppedJobs()
 }
 
 func TestRenamedTwinsAreMatchedBySchedule(t *testing.T) {
-	hourly := func(name string) *saltpeter.Job {
+	hourly := func(name string) *model.Job {
 		j := testJob(name)
 		j.Schedule.Min = "0"
 		return j
 	}
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("a"), hourly("b"))
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("a"), hourly("b"))
 	h.pauseJob("b")
 
-	h.configure(saltpeter.DefaultSettings(), hourly("c"), testJob("d"))
+	h.configure(model.DefaultSettings(), hourly("c"), testJob("d"))
 
 	h.assertStoppedJobs("c")
 }
 
 func TestPlannedMaintenanceFollowsRenamedJob(t *testing.T) {
-	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("old"))
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
-		Scope: saltpeter.ScopeJob, Name: "old", Planned: true, FromMillis: h.now + 1000, UntilMillis: h.now + 2000,
+	h := newConfiguredHarness(t, model.DefaultSettings(), testJob("old"))
+	mustAccept(t, h.apply(newSetWindows(model.Window{
+		Scope: model.ScopeJob, Name: "old", Planned: true, FromMillis: h.now + 1000, UntilMillis: h.now + 2000,
 	})))
 
-	h.configure(saltpeter.DefaultSettings(), testJob("new"))
+	h.configure(model.DefaultSettings(), testJob("new"))
 
 	h.assertStoppedJobs()
 	h.now += 1000
@@ -103,7 +103,7 @@ func TestPlannedMaintenanceFollowsRenamedJob(t *testing.T) {
 func TestMaintenanceInFilesFollowsRenamedJobWhileItIsListed(t *testing.T) {
 	h := newHarness(t)
 	activate := func(listed []string, names ...string) {
-		settings, _ := json.Marshal(saltpeter.DefaultSettings())
+		settings, _ := json.Marshal(model.DefaultSettings())
 		c := &ApplyConfig{ID: fmt.Sprint(h.index), Last: true, Settings: settings}
 		c.Maintenance.Jobs = listed
 		for _, name := range names {

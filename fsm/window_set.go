@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // windowSet holds the maintenance windows and pauses. It indexes them by scope (such as job or machine) and name, so
@@ -12,22 +12,22 @@ import (
 // Views of the state share its slices. A slice may therefore be appended to or replaced, but never changed in place.
 type windowSet struct {
 	// list holds all windows, in the order in which they were set.
-	list    []*saltpeter.Window
+	list    []*model.Window
 	byScope orderedSet[windowsOfScope]
 	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those.
-	patterns []*saltpeter.Window
+	patterns []*model.Window
 	// lastOffMillis is the latest time at which any window was canceled.
 	lastOffMillis int64
 }
 
 // windowsOfScope holds all maintenance windows and pauses that have the same scope and name, such as those of one job.
 type windowsOfScope struct {
-	scope   saltpeter.Scope
+	scope   model.Scope
 	name    string
-	windows []*saltpeter.Window
+	windows []*model.Window
 }
 
-func newWindowSet(list []*saltpeter.Window) windowSet {
+func newWindowSet(list []*model.Window) windowSet {
 	less := func(a, b windowsOfScope) bool {
 		if a.scope != b.scope {
 			return a.scope < b.scope
@@ -41,7 +41,7 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 	return ws
 }
 
-func (ws *windowSet) addToIndex(win *saltpeter.Window) {
+func (ws *windowSet) addToIndex(win *model.Window) {
 	sameScope := append(ws.forScope(win.Scope, win.Name), win)
 	ws.byScope.Set(windowsOfScope{scope: win.Scope, name: win.Name, windows: sameScope})
 	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
@@ -52,15 +52,15 @@ func (ws *windowSet) addToIndex(win *saltpeter.Window) {
 
 // needsPatternMatch reports whether lookups must match the window's name as a wildcard pattern. Such windows are kept
 // in windowSet.patterns.
-func needsPatternMatch(w *saltpeter.Window) bool {
+func needsPatternMatch(w *model.Window) bool {
 	// A canceled window can still block a job's overdue runs. For machines, only active windows matter.
-	isObsolete := w.Scope == saltpeter.ScopeMachine && isCanceled(w)
+	isObsolete := w.Scope == model.ScopeMachine && isCanceled(w)
 	return w.Pattern && !isObsolete
 }
 
 // replace swaps oldWindow for newWindow, which must have the same scope and name.
-func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
-	replaceIn := func(list []*saltpeter.Window) []*saltpeter.Window {
+func (ws *windowSet) replace(oldWindow, newWindow *model.Window) {
+	replaceIn := func(list []*model.Window) []*model.Window {
 		list = slices.Clone(list)
 		list[slices.Index(list, oldWindow)] = newWindow
 		return list
@@ -81,17 +81,17 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 }
 
 // forScope returns the windows with exactly this scope and name, including those that have ended.
-func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
+func (ws *windowSet) forScope(scope model.Scope, name string) []*model.Window {
 	entry, _ := ws.byScope.Get(windowsOfScope{scope: scope, name: name})
 	return entry.windows
 }
 
 // forJob returns the windows that cover a job, including those that have ended.
-func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
+func (ws *windowSet) forJob(name, group string) []*model.Window {
 	matching := slices.Concat(
-		ws.forScope(saltpeter.ScopeAll, ""),
-		ws.forScope(saltpeter.ScopeGroup, group),
-		ws.forScope(saltpeter.ScopeJob, name),
+		ws.forScope(model.ScopeAll, ""),
+		ws.forScope(model.ScopeGroup, group),
+		ws.forScope(model.ScopeJob, name),
 	)
 	for _, win := range ws.patterns {
 		if win.CoversJob(name, group) {
@@ -104,9 +104,9 @@ func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
 // findBlockingWindow returns a maintenance window or pause that covers the job and satisfies isBlocking, or nil. If
 // both kinds qualify, it returns the maintenance window.
 func (ws *windowSet) findBlockingWindow(
-	jobName, group string, isBlocking func(*saltpeter.Window) bool,
-) *saltpeter.Window {
-	var pause *saltpeter.Window
+	jobName, group string, isBlocking func(*model.Window) bool,
+) *model.Window {
+	var pause *model.Window
 	for _, win := range ws.forJob(jobName, group) {
 		if !isBlocking(win) {
 			continue
@@ -120,7 +120,7 @@ func (ws *windowSet) findBlockingWindow(
 }
 
 // activeForJob returns a maintenance window that covers the job at nowMillis, or nil. It ignores pauses.
-func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *saltpeter.Window {
+func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *model.Window {
 	for _, win := range ws.forJob(jobName, group) {
 		if !win.Pause && isWindowActive(win, nowMillis) {
 			return win
@@ -130,8 +130,8 @@ func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *saltp
 }
 
 // activeForMachine returns a maintenance window that covers the machine at nowMillis, or nil.
-func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *saltpeter.Window {
-	for _, win := range ws.forScope(saltpeter.ScopeMachine, machine) {
+func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *model.Window {
+	for _, win := range ws.forScope(model.ScopeMachine, machine) {
 		if isWindowActive(win, nowMillis) {
 			return win
 		}

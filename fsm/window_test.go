@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A window takes effect when it is committed, even for a leader whose clock is behind the clock that set it (G5 in
@@ -14,14 +14,14 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 
 	h.now = (t0 + 20) * 1000
 	_, launch := h.launchRun("j", t0+1, "m")
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 	h.now -= 10_000
-	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
+	if res := h.claim("j", t0+10); res.Skip != model.SkipMaintenance {
 		t.Fatalf("claim = %+v, want a maintenance skip", res)
 	}
 
@@ -29,13 +29,13 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 		t.Fatal("a start was granted under maintenance")
 	}
 
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}), model.CodeConflict)
+	if got := h.apply(&LiftWindow{Scope: model.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
 
-	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
-	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
+	mustAccept(t, h.apply(&StartRun{Request: model.StartRequest{Job: "j", Key: "k"}}))
+	if res := h.claim("j", t0+10); res.Skip != model.SkipMaintenance {
 		t.Fatalf("repeated claim = %+v, want the earlier maintenance skip", res) // the tick was already decided
 	}
 }
@@ -61,21 +61,21 @@ func TestTickInsideWindowIsSkippedWhenDecidedLater(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.configure(model.DefaultSettings(), testJob("j"))
 
 			h.now = (t0 + 10) * 1000
-			win := saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}
+			win := model.Window{Scope: model.ScopeGroup, Name: "g"}
 			if test.until != 0 {
 				win.UntilMillis = h.now + test.until
 			}
 			mustAccept(t, h.apply(&SetWindow{Window: win}))
 			h.now += 10_000
 			if test.until == 0 {
-				h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"})
+				h.apply(&LiftWindow{Scope: model.ScopeGroup, Name: "g"})
 			}
 			h.now += 10_000
 
-			if got := h.claim("j", t0+10+test.tick); (got.Skip == saltpeter.SkipMaintenance) != test.skip {
+			if got := h.claim("j", t0+10+test.tick); (got.Skip == model.SkipMaintenance) != test.skip {
 				t.Fatalf("claim = %+v, want a maintenance skip exactly if the window covers the tick", got)
 			}
 		})
@@ -85,13 +85,13 @@ func TestTickInsideWindowIsSkippedWhenDecidedLater(t *testing.T) {
 // A window that was set and canceled by a clock that was ahead must not cause ticks to be skipped until that time.
 func TestWindowEntirelyInFutureSkipsNoTicks(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 3600) * 1000
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 	h.now += 1000
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	h.apply(&LiftWindow{Scope: model.ScopeAll})
 	h.now = (t0 + 10) * 1000
-	if got := h.claim("j", t0+10); got.Outcome != saltpeter.ClaimRun {
+	if got := h.claim("j", t0+10); got.Outcome != model.ClaimRun {
 		t.Fatalf("claim = %+v, want a run", got)
 	}
 }
@@ -101,20 +101,20 @@ func TestWindowCanceledByFastClockEndsAtOnce(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), j)
+	h.configure(model.DefaultSettings(), j)
 	h.now = (t0 + 10) * 1000
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 	h.now += hourMillis
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	h.apply(&LiftWindow{Scope: model.ScopeAll})
 	for _, offset := range []int64{30, 31, 3600, 3610, 3620} {
 		h.now = (t0+offset)*1000 + 5
-		if got := h.claim("j", t0+offset); got.Outcome != saltpeter.ClaimRun {
+		if got := h.claim("j", t0+offset); got.Outcome != model.ClaimRun {
 			t.Errorf("claim %d s after the window began = %+v, want a run", offset-10, got)
 		}
 	}
 	h.now = (t0 + 3700) * 1000
-	got := h.applyClaims(saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 3690})[0]
-	if got.Outcome != saltpeter.ClaimRun {
+	got := h.applyClaims(model.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 3690})[0]
+	if got.Outcome != model.ClaimRun {
 		t.Errorf("late claim = %+v, want a run", got)
 	}
 }
@@ -124,13 +124,13 @@ func TestWindowCanceledByFastClockEndsAtOnce(t *testing.T) {
 func TestTickJustBeforeCancellationIsSkipped(t *testing.T) {
 	for _, offset := range []int64{410, 400, 390, 0} {
 		h := newHarness(t)
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		h.configure(model.DefaultSettings(), testJob("j"))
 		h.now = (t0 + 10) * 1000
-		h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+		h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll}})
 		h.now = (t0+20)*1000 + 400
-		h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+		h.apply(&LiftWindow{Scope: model.ScopeAll})
 		h.now = (t0+20)*1000 + offset
-		if got := h.claim("j", t0+20); got.Skip != saltpeter.SkipMaintenance {
+		if got := h.claim("j", t0+20); got.Skip != model.SkipMaintenance {
 			t.Errorf("claim %d ms after the tick = %+v, want a maintenance skip", offset, got)
 		}
 	}
@@ -138,22 +138,22 @@ func TestTickJustBeforeCancellationIsSkipped(t *testing.T) {
 
 func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	tests := map[string]struct {
-		win  saltpeter.Window
-		want saltpeter.ErrorCode
+		win  model.Window
+		want model.ErrorCode
 	}{
-		"no scope":        {saltpeter.Window{}, saltpeter.CodeInvalid},
-		"unknown scope":   {saltpeter.Window{Scope: 9, Name: "x"}, saltpeter.CodeInvalid},
-		"all with a name": {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
-		"a group without": {saltpeter.Window{Scope: saltpeter.ScopeGroup}, saltpeter.CodeInvalid},
-		"a paused machine": {saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Pause: true},
-			saltpeter.CodeInvalid},
-		"an unknown paused": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "x", Pause: true},
-			saltpeter.CodeNotFound},
-		"over before it began": {saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now},
-			saltpeter.CodeInvalid},
+		"no scope":        {model.Window{}, model.CodeInvalid},
+		"unknown scope":   {model.Window{Scope: 9, Name: "x"}, model.CodeInvalid},
+		"all with a name": {model.Window{Scope: model.ScopeAll, Name: "x"}, model.CodeInvalid},
+		"a group without": {model.Window{Scope: model.ScopeGroup}, model.CodeInvalid},
+		"a paused machine": {model.Window{Scope: model.ScopeMachine, Name: "m", Pause: true},
+			model.CodeInvalid},
+		"an unknown paused": {model.Window{Scope: model.ScopeJob, Name: "x", Pause: true},
+			model.CodeNotFound},
+		"over before it began": {model.Window{Scope: model.ScopeAll, UntilMillis: h.now},
+			model.CodeInvalid},
 	}
 
 	for name, test := range tests {
@@ -165,9 +165,9 @@ func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 
 func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
-	setWindow := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Reason: "RAM"}}
+	setWindow := &SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m", Reason: "RAM"}}
 	first := h.apply(setWindow).(SetWindowResult)
 	h.now += 5000
 	if again := h.apply(setWindow); again != first {
@@ -180,7 +180,7 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 		t.Fatalf("windows = %+v, want one with its original start and actor", h.store.View().Windows())
 	}
 
-	cancel := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"}
+	cancel := &LiftWindow{Scope: model.ScopeMachine, Name: "m"}
 	if got := h.apply(cancel).(LiftWindowResult); got.Count != 1 || got.File {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
@@ -194,11 +194,11 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 		t.Fatalf("later LiftWindow = %+v, want nothing lifted", got)
 	}
 
-	count := make(map[saltpeter.EventType]int)
+	count := make(map[model.EventType]int)
 	for _, e := range h.events() {
 		count[e.Type]++
 	}
-	if count[saltpeter.EventWindowSet] != 2 || count[saltpeter.EventWindowLifted] != 1 {
+	if count[model.EventWindowSet] != 2 || count[model.EventWindowLifted] != 1 {
 		t.Fatalf("event counts = %v, want 2 windows set and 1 lifted", count)
 	}
 }
@@ -207,12 +207,12 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 // Scanning 10,000 jobs after each pause would delay claims.
 func TestWindowsAndRetentionDoNotTriggerReplanning(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 0 }), testJob("j"))
+	h.configure(settingsWithLimits(func(s *model.Settings) { s.HistoryTargets = 0 }), testJob("j"))
 	h.runToEnd("j", 0)
 	var needsReplan bool
 	h.store.opts.Changed = func(c Change) { needsReplan = needsReplan || c.Plan }
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}})
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "j", Pause: true}})
+	h.apply(&LiftWindow{Scope: model.ScopeJob, Name: "j", Pause: true})
 	if got := h.apply(&Retain{}).(Retained); got.Runs != 1 || needsReplan {
 		t.Errorf("Retain = %+v, replan = %t; want 1 run deleted and no replan", got, needsReplan)
 	}
@@ -224,7 +224,7 @@ func TestWindowsAndRetentionDoNotTriggerReplanning(t *testing.T) {
 
 func TestWindowsFromConfigurationFiles(t *testing.T) {
 	h := newHarness(t)
-	applyFiles := func(maintenance saltpeter.FileMaintenance) {
+	applyFiles := func(maintenance model.FileMaintenance) {
 		t.Helper()
 		c := &ApplyConfig{ID: fmt.Sprint(h.index), Last: true, Settings: []byte("{}"), Maintenance: maintenance}
 		mustAccept(t, h.applyAsLeader(c))
@@ -239,21 +239,21 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 		return names
 	}
 
-	applyFiles(saltpeter.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 0 || !got.File {
+	applyFiles(model.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
+	if got := h.apply(&LiftWindow{Scope: model.ScopeAll}).(LiftWindowResult); got.Count != 0 || !got.File {
 		t.Fatalf("LiftWindow = %+v, want nothing lifted and File set", got)
 	}
 
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a"}})
 	h.now -= 60_000 // the next revision comes from a node whose clock lags behind
-	applyFiles(saltpeter.FileMaintenance{Machines: []string{"b", "c"}})
+	applyFiles(model.FileMaintenance{Machines: []string{"b", "c"}})
 	h.now += 120_000
 	want := []string{"machinebtrue", "machineafalse", "machinectrue"}
 	if got := activeWindows(); !reflect.DeepEqual(got, want) {
 		t.Fatalf("active windows = %v, want %v", got, want)
 	}
 
-	applyFiles(saltpeter.FileMaintenance{})
+	applyFiles(model.FileMaintenance{})
 	if got, want := activeWindows(), []string{"machineafalse"}; !reflect.DeepEqual(got, want) {
 		t.Fatalf("active windows = %v, want %v", got, want)
 	}
@@ -261,10 +261,10 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 
 func TestRetainDeletesEndedWindows(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now + 1000}})
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeAll, UntilMillis: h.now + 1000}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "m"}})
 	h.now += 1000 + endedWindowTTLMillis
 	h.apply(&Retain{})
 	if n := len(h.store.View().Windows()); n != 2 {
@@ -277,10 +277,10 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 		t.Fatalf("windows = %+v, want only the one for m", list)
 	}
 
-	list := make([]*saltpeter.Window, maxStoredWindows+10)
+	list := make([]*model.Window, maxStoredWindows+10)
 	for i := range list {
-		list[i] = &saltpeter.Window{
-			Scope:      saltpeter.ScopeMachine,
+		list[i] = &model.Window{
+			Scope:      model.ScopeMachine,
 			Name:       fmt.Sprint(i),
 			FromMillis: h.now,
 			OffMillis:  h.now - int64(boolToInt(i >= 5)),
@@ -297,7 +297,7 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 func TestBeginEpoch(t *testing.T) {
 	h := newHarnessWithActiveRuns(t)
 	h.now = (t0 + 50) * 1000
-	granted, launched := saltpeter.TargetRef{Run: 1}, saltpeter.TargetRef{Run: 1, Target: 3}
+	granted, launched := model.TargetRef{Run: 1}, model.TargetRef{Run: 1, Target: 3}
 	ended := h.run(4).EndedMillis
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	v := h.store.View()
@@ -305,22 +305,22 @@ func TestBeginEpoch(t *testing.T) {
 		t.Fatalf("epoch %d, %d unfinished, marks %d and %d; want 2, 0 and both marks at t0+50",
 			v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").Mark, h.jobStatus("b").Mark)
 	}
-	for _, ref := range []saltpeter.TargetRef{granted, launched, {Run: 2}, {Run: 2, Target: 1}} {
-		if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed || got.Text != "restored" {
+	for _, ref := range []model.TargetRef{granted, launched, {Run: 2}, {Run: 2, Target: 1}} {
+		if got := h.target(ref); got.State != model.Lost || !got.Presumed || got.Text != "restored" {
 			t.Fatalf("target = %+v, want presumed lost with text \"restored\"", got)
 		}
 	}
-	if r := h.run(3); r.State != saltpeter.RunLaunchFailed || r.Text != "restored" || h.run(4).EndedMillis != ended {
+	if r := h.run(3); r.State != model.RunLaunchFailed || r.Text != "restored" || h.run(4).EndedMillis != ended {
 		t.Fatalf("run 3 = %+v, want launch-failed with text \"restored\", and run 4 unchanged", r)
 	}
 
 	// The new epoch begins under maintenance.
-	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}), model.CodeConflict)
 	if resp := h.report(granted, 1, resultUpdate(1, 0)); !resp.Done {
 		t.Fatalf("report of the grant holder = %+v, want Done", resp)
 	}
 
-	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	h.apply(&LiftWindow{Scope: model.ScopeAll})
 	h.now += 1000
 	events := h.store.View().NextEventSeq()
 	h.apply(&BeginEpoch{Epoch: 2})
@@ -330,7 +330,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.
-	got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
+	got := h.apply(&StartRun{Request: model.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
 	if got.Run <= epochRunNumberGap {
 		t.Fatalf("run number = %d, want more than epochRunNumberGap", got.Run)
 	}
@@ -340,7 +340,7 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	h := newHarness(t)
 	a, b := testJob("a"), testJob("b")
 	a.AllowOverlap = true
-	h.configure(saltpeter.DefaultSettings(), a, b)
+	h.configure(model.DefaultSettings(), a, b)
 
 	h.now = (t0 + 1000) * 1000
 	futureClaim := h.claim("a", t0+1000)
@@ -351,7 +351,7 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	}
 
 	h.now += 1000
-	if got := h.claim("a", t0+11); got.Outcome != saltpeter.ClaimRun || got.Run == futureClaim.Run {
+	if got := h.claim("a", t0+11); got.Outcome != model.ClaimRun || got.Run == futureClaim.Run {
 		t.Fatalf("claim = %+v, want a new run", got)
 	}
 
@@ -368,7 +368,7 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 // tick.
 func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 
 	h.now = (t0 + 100) * 1000
 	futureClaim := h.claim("j", t0+100)
@@ -376,32 +376,32 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 	h.applyAsLeader(&PullMarks{To: t0 + 10})
 	h.now = (t0 + 200) * 1000
 
-	missed := func(tick int64, count uint64) saltpeter.ClaimResult {
-		c := saltpeter.Claim{
+	missed := func(tick int64, count uint64) model.ClaimResult {
+		c := model.Claim{
 			Job:    "j",
 			Digest: h.jobStatus("j").Digest,
 			Tick:   tick,
-			Skip:   saltpeter.SkipMissed,
+			Skip:   model.SkipMissed,
 			Last:   t0 + 130,
 			Count:  count,
 		}
-		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(ClaimRunsResult).Results[0]
+		return h.applyAsLeader(&ClaimRuns{Claims: []model.Claim{c}}).(ClaimRunsResult).Results[0]
 	}
 
 	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
 		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").Mark)
 	}
-	if got := missed(t0+110, 2); got.Outcome != saltpeter.ClaimSkipped || h.jobStatus("j").Mark != t0+130 {
+	if got := missed(t0+110, 2); got.Outcome != model.ClaimSkipped || h.jobStatus("j").Mark != t0+130 {
 		t.Fatalf("claim = %+v, mark = %d; want a skip and t0+130", got, h.jobStatus("j").Mark)
 	}
 }
 
 func TestWindowEndIsExclusive(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(model.DefaultSettings(), testJob("j"))
 	_, launch := h.launchRun("j", t0+1, "a", "b")
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a", UntilMillis: h.now + 1000}})
-	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b", UntilMillis: h.now + 1001}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "a", UntilMillis: h.now + 1000}})
+	h.apply(&SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: "b", UntilMillis: h.now + 1001}})
 	h.now += 1000
 	if !h.requestGrant(launch, 0, 1).Granted || h.requestGrant(launch, 1, 1).Granted {
 		t.Fatal("want a start granted on a (window ended) and denied on b (1 ms left)")

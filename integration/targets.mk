@@ -157,14 +157,12 @@ bench: #: run every Go benchmark in PKG (./...) once
 	go test -run '^$$' -bench . -benchtime 200ms $(or $(PKG),./...)
 
 OLD_BENCH = $(if $(OLD),bin/old-bench-$(OLD))
-RUN_BENCH = go run ./bench $(if $(OLD),-old $(OLD_BENCH)) $(BENCHFLAGS)
+RUN_BENCH = go run ./integration/bench $(if $(OLD),-old $(OLD_BENCH)) $(BENCHFLAGS)
 
-# Today's benchmarks, with the nodes and wrappers of an older commit. d080422 doesn't export its dialer.
-bin/old-bench-%: $(wildcard bench/*.go bench/*/*.go)
-	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	git archive $* | tar -x -C $$old --exclude=bench; cp -r bench $$old; \
-	grep -q '^func NewDialer' $$old/wrapper/link.go || echo 'var NewDialer = newDialer' >> $$old/wrapper/link.go; \
-	$(BUILD_OLD) -o '$(CURDIR)/$@' ./bench
+# The benchmarks of an older commit, which measure that commit's nodes and wrappers.
+bin/old-bench-%:
+	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; git archive $* | tar -x -C $$old; \
+	$(BUILD_OLD) -o '$(CURDIR)/$@' ./$$(cd $$old; find . -maxdepth 2 -type d -name bench)
 
 .PRECIOUS: bin/old-bench-%
 

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cache"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
 )
 
 // salt-api is Salt's HTTP interface to a master. Each request names a function and a "client", which says where the
@@ -168,7 +168,7 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 
 // Returns implements Master. It reads the minions' results of a Salt job from the master's job cache. It ignores the
 // output limit, because salt-api can't truncate results.
-func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
+func (a *API) Returns(ctx context.Context, id model.LaunchID, minions []string, _ int) ([]Return, error) {
 	all, err := a.fetchJobReturns(ctx, id.String())
 	wanted := sortUnique(slices.Clone(minions))
 	unwanted := func(r Return) bool {

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // maxErrorTextBytes limits how much of a Salt error message is kept.

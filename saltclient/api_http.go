@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/cache"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -268,7 +268,7 @@ func TestAPIResolve(t *testing.T) {
 }
 
 func TestAPIPublish(t *testing.T) {
-	const id = saltpeter.LaunchID(5)
+	const id = model.LaunchID(5)
 	s := newFakeSaltAPI(t)
 	p := &Publication{
 		ID: id, Target: listExpr("a", "x"), Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "X=5 true"},

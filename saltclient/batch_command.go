@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A bundle is one Salt job that starts the wrappers of several launches. All its machines receive the same command
@@ -114,7 +114,7 @@ func (g *sameConditionLaunches) writeTemplate(template *strings.Builder) {
 
 // extractLaunchFailure returns a Return that describes why the given launch failed, or nil if r reports no failure for
 // that launch. r must be a minion's response to a Salt job that starts several launches at once.
-func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
+func (r *Return) extractLaunchFailure(launchID model.LaunchID) *Return {
 	// If Salt could not run the script, all launches have failed.
 	if r.Refused != "" {
 		return r

@@ -15,13 +15,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func newPendingLaunch(t *testing.T, idOffset int, job *saltpeter.Job, machines ...string) *pendingLaunch {
+func newPendingLaunch(t *testing.T, idOffset int, job *model.Job, machines ...string) *pendingLaunch {
 	t.Helper()
 	launch := newTestLaunch(t)
-	launch.ID += saltpeter.LaunchID(idOffset)
+	launch.ID += model.LaunchID(idOffset)
 	p, err := newTestStarter().Publication(launch, job, time.Minute)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func newPendingLaunch(t *testing.T, idOffset int, job *saltpeter.Job, machines .
 }
 
 func TestSplitIntoBundles(t *testing.T) {
-	job, other := &saltpeter.Job{WrapperPath: "/w"}, &saltpeter.Job{WrapperPath: "/other"}
+	job, other := &model.Job{WrapperPath: "/w"}, &model.Job{WrapperPath: "/other"}
 	var launches []*pendingLaunch
 	for n := range 2000 {
 		launches = append(launches, newPendingLaunch(t, n, job, fmt.Sprintf("m%d", n%5)))
@@ -63,9 +63,9 @@ func TestBundleCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	oddID := `wéb "1" 'x' {{ $HOME`
-	plain := &saltpeter.Job{WrapperPath: wrapper}
-	grain := &saltpeter.Job{WrapperPath: wrapper, TargetType: "grain", Targets: []string{"role:web"}}
-	pillar := &saltpeter.Job{WrapperPath: wrapper, TargetType: "pillar", Targets: []string{"tier:x"}}
+	plain := &model.Job{WrapperPath: wrapper}
+	grain := &model.Job{WrapperPath: wrapper, TargetType: "grain", Targets: []string{"role:web"}}
+	pillar := &model.Job{WrapperPath: wrapper, TargetType: "pillar", Targets: []string{"tier:x"}}
 	launches := []*pendingLaunch{
 		newPendingLaunch(t, 0, plain, oddID, "other"), newPendingLaunch(t, 1, plain, oddID),
 		newPendingLaunch(t, 2, grain, oddID), newPendingLaunch(t, 3, pillar, oddID),
@@ -115,12 +115,12 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 		var g errgroup.Group
 		for n := range 60 {
 			launch := newTestLaunch(t)
-			launch.ID += saltpeter.LaunchID(n)
+			launch.ID += model.LaunchID(n)
 			launch.Machines = []string{s.keys[n%3]}
 			if n == 7 {
 				launch.Machines = []string{"a", "b"}
 			}
-			g.Go(func() error { return m.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: "/w"}, time.Minute) })
+			g.Go(func() error { return m.Publish(t.Context(), launch, &model.Job{WrapperPath: "/w"}, time.Minute) })
 			if n == 0 {
 				synctest.Wait()
 			}
@@ -135,7 +135,7 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 			t.Errorf("calls = %q after %v, want the bundled calls within 300ms", calls, elapsed)
 		}
 		s.setError(fmt.Errorf("%w: it is away", ErrUnreachable))
-		err := m.Publish(t.Context(), newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)
+		err := m.Publish(t.Context(), newTestLaunch(t), &model.Job{WrapperPath: "/w"}, time.Minute)
 		if !errors.Is(err, ErrUnreachable) {
 			t.Error(err)
 		}
@@ -218,7 +218,7 @@ func newBundlingMasters(limits Limits, masters ...Master) *Masters {
 		Limits:      limits,
 		Publication: newTestStarter().Publication,
 		Together:    func() bool { return true },
-		QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
+		QuestionID:  func([]string) model.LaunchID { return 5 },
 		Logger:      slog.New(slog.DiscardHandler),
 	})
 }
@@ -229,10 +229,10 @@ func publishInTurn(t *testing.T, m *Masters, count int, isFirstAttempt bool) *er
 	g := new(errgroup.Group)
 	for n := range count {
 		launch := newTestLaunch(t)
-		launch.ID += saltpeter.LaunchID(n)
+		launch.ID += model.LaunchID(n)
 		launch.Machines = []string{"a"}
 		launch.IsFirstAttempt = isFirstAttempt
-		g.Go(func() error { return m.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: "/w"}, time.Minute) })
+		g.Go(func() error { return m.Publish(t.Context(), launch, &model.Job{WrapperPath: "/w"}, time.Minute) })
 		synctest.Wait()
 	}
 	return g

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // The node and bridge.py exchange JSON objects, one per line, over the process's stdin and stdout. A response carries

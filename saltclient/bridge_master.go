@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // This file implements the Master interface for Bridge. Each method sends a request to bridge.py, a helper process that
@@ -179,7 +179,7 @@ func waitForBridgePingReplies(
 // Returns collects the minions' results for a launch. It uses the results from the master's event bus, and looks up any
 // missing ones in the master's job cache. It implements Master.
 func (b *Bridge) Returns(
-	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
+	ctx context.Context, id model.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	jid := id.String()
 	missing := b.returns.takeMinionsDueForLookup(jid, minions, time.Now())

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // saltOnedirPath is where Salt's official ("onedir") packages install their bundled Python.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A "return" is Salt's term for a minion's result of a job. bridge.py forwards returns from the master's event bus, and
@@ -226,7 +226,7 @@ func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 // newPingID returns a Salt job ID for a ping. Some job caches accept only plain timestamps. It is a random one from two
 // to three hours ago, so that no launch or query is about to use it.
 func newPingID() string {
-	return saltpeter.LaunchIDAt(time.Now().Add(-2*time.Hour - rand.N(time.Hour))).String()
+	return model.LaunchIDAt(time.Now().Add(-2*time.Hour - rand.N(time.Hour))).String()
 }
 
 // subscribe watches for results of the Salt job jid. When one of the given minions returns its first result, the

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
@@ -79,7 +79,7 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 20 { // enough calls to use every publisher thread
-			p := &Publication{ID: saltpeter.LaunchID(i), Target: allMinions, Function: "test.ping"}
+			p := &Publication{ID: model.LaunchID(i), Target: allMinions, Function: "test.ping"}
 			if got, err := b.Publish(await.Context(t), p); err != nil || len(got) != 3 {
 				t.Fatalf("publish %d with the %s key = %v, %v, want 3 minions", i, key, got, err)
 			}

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func newTestCheckup() *WrapperCheck {
 	return &WrapperCheck{
 		Wrapper:  "/opt/sp wrapper",
 		Cluster:  "0b7e5c1e",
-		Identity: saltpeter.IdentitySaltKey,
+		Identity: model.IdentitySaltKey,
 		Pin:      launchPin,
 		URLs:     []string{"wss://10.0.0.1:8889"},
 	}
@@ -31,7 +31,7 @@ func TestCheckupCommand(t *testing.T) {
 		t.Errorf("got %+v\nwant %s", p, want)
 	}
 	byToken := newTestCheckup()
-	byToken.Identity = saltpeter.IdentityToken
+	byToken.Identity = model.IdentityToken
 	if p, err = byToken.Publication(); err != nil || strings.Contains(p.Kwargs["cmd"].(string), "--key") {
 		t.Errorf("publication with token identity = %+v, %v, want no --key", p, err)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -57,14 +57,14 @@ type dispute struct {
 // hasRuling reports whether the ruling will hold for at least the given time. A master that goes down outdates all
 // rulings except a permission to start, which the minion checks anyway.
 func (d *dispute) hasRuling(lead time.Duration) bool {
-	isPermission := d.ruling.State == saltpeter.Launched
+	isPermission := d.ruling.State == model.Launched
 	return time.Until(d.validUntil) > lead &&
 		(maps.Equal(d.caches, d.validOn) || (isPermission && !d.caches.contradicts(d.validOn)))
 }
 
 // isReusable reports whether the ruling holds without a question. A disputed minion may have been refreshed since.
 func (d *dispute) isReusable(lead time.Duration) bool {
-	return d.hasRuling(lead) && d.ruling.State != saltpeter.NotStarted && !d.ruling.IsGuess
+	return d.hasRuling(lead) && d.ruling.State != model.NotStarted && !d.ruling.IsGuess
 }
 
 func (mem *disputeMemory) findLocked(e TargetExpression) map[string]*dispute {
@@ -119,7 +119,7 @@ func (mem *disputeMemory) addRulings(e TargetExpression, facts map[string]machin
 			continue
 		}
 
-		isSettled := d != nil && d.pending == nil && !d.validUntil.IsZero() && d.ruling.State != saltpeter.NotStarted
+		isSettled := d != nil && d.pending == nil && !d.validUntil.IsZero() && d.ruling.State != model.NotStarted
 		caches := lookups.about(machine)
 		isRefused := caches.has(no) || (d != nil && lookups.lacksAnyRefusal(d.ruledOn.caches))
 		if !isRefused || f.id != unknown || f.isKeyGone {
@@ -131,7 +131,7 @@ func (mem *disputeMemory) addRulings(e TargetExpression, facts map[string]machin
 		}
 		d = mem.findOrAddMachineLocked(record, machine)
 		d.caches = caches
-		hasLeft := !d.validUntil.IsZero() && d.ruling.State == saltpeter.Unmatched
+		hasLeft := !d.validUntil.IsZero() && d.ruling.State == model.Unmatched
 		if hasLeft && !mayMatch {
 			continue
 		}
@@ -158,7 +158,7 @@ func (mem *disputeMemory) describeDisputes(e TargetExpression) map[string]string
 	defer mem.mu.Unlock()
 	texts := make(map[string]string)
 	for machine, d := range mem.findLocked(e) {
-		if d.ruling.State == saltpeter.NotStarted {
+		if d.ruling.State == model.NotStarted {
 			texts[machine] = d.ruling.Text
 		}
 	}
@@ -166,23 +166,23 @@ func (mem *disputeMemory) describeDisputes(e TargetExpression) map[string]string
 }
 
 // TargetsMinionData reports whether the job's targets depend on grains or pillar.
-func (m *Masters) TargetsMinionData(job *saltpeter.Job) bool {
+func (m *Masters) TargetsMinionData(job *model.Job) bool {
 	return m.expand(jobTargetExpression(job)).hasDataTerm()
 }
 
 // FindSuspects implements [optional.DisputeSettler].
-func (m *Masters) FindSuspects(job *saltpeter.Job, machines []string) []string {
+func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	m.disputes.mu.Lock()
 	defer m.disputes.mu.Unlock()
 	disputes := m.disputes.findLocked(jobTargetExpression(job))
 	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool {
 		d := disputes[machine]
-		return d == nil || (d.isReusable(0) && d.ruling.State == saltpeter.Launched)
+		return d == nil || (d.isReusable(0) && d.ruling.State == model.Launched)
 	})
 }
 
 // SettleAhead implements [optional.DisputeSettler].
-func (m *Masters) SettleAhead(ctx context.Context, job *saltpeter.Job) {
+func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 	e := jobTargetExpression(job)
 	var machines []string
 	m.disputes.mu.Lock()
@@ -197,7 +197,7 @@ func (m *Masters) SettleAhead(ctx context.Context, job *saltpeter.Job) {
 
 // Settle implements [optional.DisputeSettler].
 func (m *Masters) Settle(
-	ctx context.Context, job *saltpeter.Job, machines []string, cause optional.Suspicion,
+	ctx context.Context, job *model.Job, machines []string, cause optional.Suspicion,
 	report func(string, optional.Ruling),
 ) {
 	m.settle(ctx, jobTargetExpression(job), machines, cause, 0, report)

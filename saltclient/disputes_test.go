@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
@@ -75,7 +75,7 @@ func TestDisputeIsShownWithTheTargets(t *testing.T) {
 }
 
 func TestDeclineOfMinionThatCannotBeAskedFailsUnlessMastersRefuseIt(t *testing.T) {
-	wantStates := map[string]saltpeter.TargetState{"db1": saltpeter.NotStarted, "web": saltpeter.Unmatched}
+	wantStates := map[string]model.TargetState{"db1": model.NotStarted, "web": model.Unmatched}
 	for machine, want := range wantStates {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)
@@ -130,7 +130,7 @@ func TestSilentSuspectDelaysNoOtherAndIsNotUp(t *testing.T) {
 
 		rulings, took := s.settleAll("db1", "db2")
 
-		if rulings["db1"].State != saltpeter.Launched || took["db1"] > 2*time.Second || !rulings["db2"].IsSilent {
+		if rulings["db1"].State != model.Launched || took["db1"] > 2*time.Second || !rulings["db2"].IsSilent {
 			t.Errorf("rulings = %+v after %v, want db1 within 2 s, and db2 silent", rulings, took)
 		}
 	})
@@ -149,7 +149,7 @@ func TestFormerHolderThatIsOffStaysOutWhileItsMasterIsPatched(t *testing.T) {
 		s.masters[0] = active
 		s.DiagnoseMasters(t.Context(), false)
 
-		if during["web"].State != saltpeter.Unmatched {
+		if during["web"].State != model.Unmatched {
 			t.Errorf("ruling = %+v, want the machine out", during["web"])
 		}
 		s.assertMachines("G@role:db", "db1 db2")

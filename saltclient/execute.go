@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // This file runs jobs without the wrapper. Salt then executes the job's command itself, so publishing twice could run
@@ -24,7 +24,7 @@ import (
 // It returns the machines that certainly did not receive the command, and any errors. The caller may retry only those
 // machines. All others may be running the command, even if there was an error.
 func (m *Masters) Execute(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
+	ctx context.Context, launch *model.Launch, job *model.Job, deadline time.Time,
 ) (unreached []string, err error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -114,7 +114,7 @@ func isDefinitelyNotPublished(err error) bool {
 
 // wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
 // contains the command, so anyone who can see Salt's jobs can read it.
-func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
+func wrapperlessPublication(launch *model.Launch, job *model.Job, deadline time.Time) Publication {
 	command := shellCommandLine(job.Shell, job.Command)
 	if job.Shell == "" {
 		command = script.CommandLine(command, job.Env)
@@ -160,7 +160,7 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 }
 
 // wrapperlessCommandEnv returns the environment of a command that runs without the wrapper.
-func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
+func wrapperlessCommandEnv(launch *model.Launch, job *model.Job) map[string]string {
 	// The job's env setting is not passed on, as in the older Python version of Saltpeter. The exception is the entries
 	// that hold the default values of job parameters.
 	env := make(map[string]string)
@@ -176,7 +176,7 @@ func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[str
 }
 
 // jobOutputLimit returns how many bytes of a command's output to fetch from Salt.
-func jobOutputLimit(job *saltpeter.Job) int {
+func jobOutputLimit(job *model.Job) int {
 	// bridge.py, the node's helper process on a Salt master, sends the output as one line of JSON. Leave room for
 	// escaping, which can turn one byte into six.
 	const maxOutputBytes = maxBridgeLineBytes / 8
@@ -186,7 +186,7 @@ func jobOutputLimit(job *saltpeter.Job) int {
 // Running returns the machines that are still running a launch's command. It calls saltutil.find_job through every
 // master. An error means that the machines could not be queried.
 func (m *Masters) Running(
-	ctx context.Context, launch *saltpeter.Launch, machines []string,
+	ctx context.Context, launch *model.Launch, machines []string,
 ) (running []string, err error) {
 	replies, err := m.callSaltutilForLaunch(ctx, "saltutil.find_job", launch.ID, machines)
 	if err != nil {
@@ -208,7 +208,7 @@ func (m *Masters) Running(
 //
 // If the command survives SIGTERM, a second call can't send it SIGKILL. Salt finds the command through the minion's job
 // process, and SIGTERM has already ended that process.
-func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
+func (m *Masters) Stop(ctx context.Context, launch *model.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {
 		function = "saltutil.kill_job"
@@ -224,7 +224,7 @@ var errNoQueryID = errors.New("querying minions is not configured")
 // callSaltutilForLaunch calls a function such as saltutil.find_job on the given machines, and passes it the launch's
 // Salt job ID. It returns the replies by machine.
 func (m *Masters) callSaltutilForLaunch(
-	ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string,
+	ctx context.Context, function string, launchID model.LaunchID, machines []string,
 ) (map[string]Reply, error) {
 	if m.opts.QuestionID == nil {
 		return nil, errNoQueryID

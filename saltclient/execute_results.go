@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file fetches the results of commands that Salt ran directly, without the wrapper. It replaces Salt's less
@@ -30,8 +30,8 @@ const trimmedOutputText = "Salt discarded the output because it exceeds max_even
 // Returned returns the results that the masters have received so far for a command started by Execute. It waits only
 // briefly for slow masters. If several masters have a result from the same machine, the first response wins.
 func (m *Masters) Returned(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
-) ([]saltpeter.WrapperlessResult, error) {
+	ctx context.Context, launch *model.Launch, job *model.Job,
+) ([]model.WrapperlessResult, error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return nil, errNoMaster
@@ -58,7 +58,7 @@ func (m *Masters) Returned(
 		return nil, errors.Join(errs...)
 	}
 
-	var out []saltpeter.WrapperlessResult
+	var out []model.WrapperlessResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
 			out = append(out, r.toWrapperlessResult(job.Shell))
@@ -69,7 +69,7 @@ func (m *Masters) Returned(
 
 // toWrapperlessResult converts a minion's result, and makes Salt's messages in it easier to understand. The shell
 // argument is the job's shell, for use in error messages.
-func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
+func (r Return) toWrapperlessResult(shell string) model.WrapperlessResult {
 	// Salt sometimes sends a message of its own instead of the command's output. r is a copy, so it can be changed.
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
@@ -80,10 +80,10 @@ func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 
 	// The minion did not run the command, because its own grains or pillar don't match the job's targets.
 	if r.isTargetMismatch() {
-		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
+		return model.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
 
-	out := saltpeter.WrapperlessResult{
+	out := model.WrapperlessResult{
 		Machine:  r.Minion,
 		Code:     r.Code,
 		TimedOut: r.TimedOut,

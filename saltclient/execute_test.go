@@ -13,16 +13,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
 // newExecutingMasters returns Masters for the given fakes, configured to run jobs without the wrapper.
 func newExecutingMasters(fakes ...*salttest.FakeMaster) *saltclient.Masters {
-	lastID := saltpeter.LaunchID(0)
+	lastID := model.LaunchID(0)
 	return saltclient.NewMasters(saltclient.Options{Logger: slog.New(slog.DiscardHandler),
-		QuestionID: func([]string) saltpeter.LaunchID { lastID++; return lastID },
+		QuestionID: func([]string) model.LaunchID { lastID++; return lastID },
 		Masters: func() []saltclient.Master {
 			var out []saltclient.Master
 			for _, f := range fakes {
@@ -61,7 +61,7 @@ func TestExecuteAtMostOnce(t *testing.T) {
 				fleet := salttest.NewFleet("a", "b")
 				one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 				one.InjectFault(c.fault)
-				launch := &saltpeter.Launch{
+				launch := &model.Launch{
 					ID: 7_000_000_000_000_000, Job: "j", RunID: "j_1", Machines: []string{"a", "b", "ghost"},
 				}
 				deadline := time.Now().Add(2 * time.Second)
@@ -69,7 +69,7 @@ func TestExecuteAtMostOnce(t *testing.T) {
 					c.wantExecuted, c.wantUnreached = 0, 2
 				}
 				unreached, err := newExecutingMasters(one, two).Execute(t.Context(), launch,
-					&saltpeter.Job{Command: "true"}, deadline)
+					&model.Job{Command: "true"}, deadline)
 				if len(unreached) != c.wantUnreached+1 || !slices.Contains(unreached, "ghost") {
 					t.Errorf("unreached = %v, %v, want ghost plus wantUnreached others", unreached, err)
 				}
@@ -99,8 +99,8 @@ func TestExecuteOverRateLimit(t *testing.T) {
 		start := time.Now()
 		for i := range 1000 {
 			wg.Go(func() {
-				launch := &saltpeter.Launch{ID: saltpeter.LaunchID(1_000_000 + i), Machines: []string{"a"}}
-				unreached, _ := m.Execute(t.Context(), launch, &saltpeter.Job{Command: "true"},
+				launch := &model.Launch{ID: model.LaunchID(1_000_000 + i), Machines: []string{"a"}}
+				unreached, _ := m.Execute(t.Context(), launch, &model.Job{Command: "true"},
 					start.Add(2*time.Second))
 				late.Add(int64(len(unreached)))
 			})
@@ -125,14 +125,14 @@ func TestExecutePublication(t *testing.T) {
 			return saltclient.Return{Success: true}
 		})
 		deadline := time.Now().Add(time.Second)
-		job := &saltpeter.Job{
+		job := &model.Job{
 			Command: "echo $HOME | cat",
 			Cwd:     "/srv",
 			User:    "web",
 			Timeout: 1500 * time.Millisecond,
 			Env:     map[string]string{"X": "secret"},
 		}
-		launch := &saltpeter.Launch{ID: 9, Job: "j", RunID: "j_1", Machines: []string{"a"}}
+		launch := &model.Launch{ID: 9, Job: "j", RunID: "j_1", Machines: []string{"a"}}
 		job.Parameters = map[string]string{"COLOR": ".*", "SIZE": ".*"}
 		job.Env["COLOR"] = "blue"
 		job.Env["SIZE"] = "1"
@@ -179,13 +179,13 @@ func TestReturned(t *testing.T) {
 		})
 		fleet.UpdateMinion("b", func(m *salttest.Minion) { m.Masters, m.DuplicateReplies = []string{"two"}, true })
 		one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
-		launch := &saltpeter.Launch{ID: 9, Machines: []string{"a", "b", "c", "d"}}
+		launch := &model.Launch{ID: 9, Machines: []string{"a", "b", "c", "d"}}
 		m := newExecutingMasters(one, two)
-		unreached, err := m.Execute(t.Context(), launch, &saltpeter.Job{}, time.Now().Add(time.Second))
+		unreached, err := m.Execute(t.Context(), launch, &model.Job{}, time.Now().Add(time.Second))
 		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
-		want := []saltpeter.WrapperlessResult{
+		want := []model.WrapperlessResult{
 			{Machine: "a", Output: []byte("hi\n")},
 			{Machine: "c", Output: []byte("Timed out"), Code: 1, TimedOut: true},
 			{
@@ -199,13 +199,13 @@ func TestReturned(t *testing.T) {
 		// no return.
 		two.InjectFault(salttest.Fault{Hang: true})
 		start := time.Now()
-		got, err := m.Returned(t.Context(), launch, &saltpeter.Job{})
+		got, err := m.Returned(t.Context(), launch, &model.Job{})
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) || time.Since(start) > time.Second {
 			t.Errorf("Returned took %s (want at most 1s), error %v\n got %v\nwant %v",
 				time.Since(start), err, got, want)
 		}
 		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if _, err := m.Returned(t.Context(), launch, &saltpeter.Job{}); err == nil {
+		if _, err := m.Returned(t.Context(), launch, &model.Job{}); err == nil {
 			t.Error("Returned succeeded although no master answered")
 		}
 	})
@@ -223,7 +223,7 @@ func TestRunningAndStop(t *testing.T) {
 		})
 		fleet.UpdateMinion("c", func(m *salttest.Minion) { m.Down = true })
 		one := fleet.NewMaster("one")
-		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
+		m, launch := newExecutingMasters(one), &model.Launch{ID: model.LaunchIDAt(time.Now())}
 		got, err := m.Running(timeoutContext(t, 3*time.Second), launch, []string{"a", "b", "c", "d"})
 		if err != nil || !slices.Equal(got, []string{"a"}) {
 			t.Errorf("Running = %v, %v, want [a]", got, err)
@@ -259,7 +259,7 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 			fleet.UpdateMinion(all[i], func(m *salttest.Minion) { m.Down = i == 0 })
 		}
 		one := fleet.NewMaster("one")
-		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
+		m, launch := newExecutingMasters(one), &model.Launch{ID: model.LaunchIDAt(time.Now())}
 		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
 			!slices.Equal(got, all[1:]) {
 			t.Errorf("Running = %d minions, %v, want all but the one that is down", len(got), err)

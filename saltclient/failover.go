@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A master may be down, or may not know a machine. So a Salt job is sent in up to one attempt per master. In each

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -13,14 +13,14 @@ import (
 func TestEachFollowUpReachesMinionOnceWhateverItsGrains(t *testing.T) {
 	fleet := salttest.NewFleet("web")
 	both := []saltclient.Master{fleet.NewMaster("one"), fleet.NewMaster("two")}
-	lastID := saltpeter.LaunchID(100)
+	lastID := model.LaunchID(100)
 	masters := saltclient.NewMasters(saltclient.Options{
 		Masters: func() []saltclient.Master { return both },
-		QuestionID: func([]string) saltpeter.LaunchID {
+		QuestionID: func([]string) model.LaunchID {
 			lastID++
 			return lastID
 		},
-		Publication: func(_ *saltpeter.Launch, job *saltpeter.Job, _ time.Duration) (*saltclient.Publication, error) {
+		Publication: func(_ *model.Launch, job *model.Job, _ time.Duration) (*saltclient.Publication, error) {
 			if job.TargetType != "list" {
 				t.Errorf("the minion is asked to match %v", job.Targets)
 			}
@@ -29,8 +29,8 @@ func TestEachFollowUpReachesMinionOnceWhateverItsGrains(t *testing.T) {
 		Logger: slog.New(slog.DiscardHandler),
 	})
 
-	for _, id := range []saltpeter.LaunchID{101, 102} {
-		launch := &saltpeter.Launch{ID: 1, Machines: []string{"web"}, IsFollowUp: true}
+	for _, id := range []model.LaunchID{101, 102} {
+		launch := &model.Launch{ID: 1, Machines: []string{"web"}, IsFollowUp: true}
 		err := masters.Publish(t.Context(), launch, compoundJob("G@kernelrelease:5.*"), time.Minute)
 
 		if got := fleet.Executions(id)["web"]; got != 1 || err != nil {

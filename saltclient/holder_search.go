@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A failover renews no cache. So while a master is down, a role's new holder may be known only to itself.
@@ -20,7 +20,7 @@ const (
 
 // SearchForHolders makes suspects of the refused machines that say that they match, if a master that may have served
 // them is down. Only those that match get a call. It implements [optional.DisputeSettler].
-func (m *Masters) SearchForHolders(ctx context.Context, job *saltpeter.Job) (hasFound bool) {
+func (m *Masters) SearchForHolders(ctx context.Context, job *model.Job) (hasFound bool) {
 	e := jobTargetExpression(job)
 	failing := slices.DeleteFunc(slices.Clone(m.lastListedConnections()), (*masterConnection).isWorking)
 	if len(failing) == 0 || !m.hasWorkingMaster() || !m.canAsk(m.expand(e)) {
@@ -49,7 +49,7 @@ func (m *Masters) beginSearch(e TargetExpression, failing []*masterConnection) b
 	return true
 }
 
-func (m *Masters) searchAmongMachinesOf(ctx context.Context, job *saltpeter.Job, failing []*masterConnection) bool {
+func (m *Masters) searchAmongMachinesOf(ctx context.Context, job *model.Job, failing []*masterConnection) bool {
 	found, _ := m.findMachines(ctx, job) // it has facts even if no master matches a machine
 	refused := selectMachines(found.facts, func(f machineFacts) bool { return f.id == unknown && f.cache == no })
 	refused = slices.DeleteFunc(refused, func(machine string) bool {

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // If a minion and the masters through which it answers disagree about a job's targets, those masters compile its data
@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	mayStart = optional.Ruling{State: saltpeter.Launched}
-	hasLeft  = optional.Ruling{State: saltpeter.Unmatched, Text: "it no longer matches the targets"}
+	mayStart = optional.Ruling{State: model.Launched}
+	hasLeft  = optional.Ruling{State: model.Unmatched, Text: "it no longer matches the targets"}
 )
 
 // inquiry is one attempt to make a ruling on one machine.
@@ -111,7 +111,7 @@ func (q *inquiry) ruleOnAnswersLocked(last renewal) (optional.Ruling, bool) {
 	}
 
 	isUnchanged := maps.Equal(q.copies.caches, d.ruledOn.caches) && claims == d.ruledOn.minion.has(yes)
-	return d.ruling, isUnchanged && d.ruling.State != saltpeter.Launched && time.Now().Before(d.nextRenewalAt)
+	return d.ruling, isUnchanged && d.ruling.State != model.Launched && time.Now().Before(d.nextRenewalAt)
 }
 
 // ruleOnSilenceLocked decides about a machine whose minion hasn't answered, or can't be asked.
@@ -131,19 +131,19 @@ func (q *inquiry) ruleOnSilenceLocked(canAsk bool) optional.Ruling {
 			return mayStart
 		}
 		text := q.machine + " has reloaded its data during the splay, and doesn't say whether it still matches"
-		return optional.Ruling{State: saltpeter.NotStarted, Text: text, IsSilent: true}
+		return optional.Ruling{State: model.NotStarted, Text: text, IsSilent: true}
 	}
 
 	switch {
 	case q.keepsEarlierAnswerLocked():
 		return optional.Ruling{State: d.ruling.State, Text: d.ruling.Text, IsSilent: true}
 	case !d.isIncluded:
-		return optional.Ruling{State: saltpeter.Unmatched, Text: hasLeft.Text, IsSilent: true}
+		return optional.Ruling{State: model.Unmatched, Text: hasLeft.Text, IsSilent: true}
 	case caches.has(yes) && caches.has(no):
 		text := "on whether it matches the targets, " + caches.String()
-		return optional.Ruling{State: saltpeter.Launched, Text: text, IsSilent: true, IsGuess: true}
+		return optional.Ruling{State: model.Launched, Text: text, IsSilent: true, IsGuess: true}
 	default:
-		return optional.Ruling{State: saltpeter.Launched, IsSilent: true}
+		return optional.Ruling{State: model.Launched, IsSilent: true}
 	}
 }
 
@@ -177,7 +177,7 @@ func (q *inquiry) failure() optional.Ruling {
 	if len(caches) > 0 {
 		text += ", " + caches.String()
 	}
-	return optional.Ruling{State: saltpeter.NotStarted, Text: text + "; " + cure}
+	return optional.Ruling{State: model.NotStarted, Text: text + "; " + cure}
 }
 
 // endLocked remembers the ruling, unless the inquiry was cut short.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file holds the queries that show what each master knows and allows. They serve diagnostics, so they report the
@@ -80,7 +80,7 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 		if err == nil {
 			// Returns fetches the results of a Salt job.
 			const outputLimit = 1
-			_, err = master.Returns(ctx, saltpeter.LaunchIDAt(time.Now()), noMinionTarget.Text, outputLimit)
+			_, err = master.Returns(ctx, model.LaunchIDAt(time.Now()), noMinionTarget.Text, outputLimit)
 		}
 		if err == nil && checkKeys {
 			_, err = readKeys(ctx, master, []string{"saltpeter-nobody"}) // a missing key is not an error

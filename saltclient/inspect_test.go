@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -102,7 +102,7 @@ func TestQueryMinions(t *testing.T) {
 		dead := fleet.NewMaster("dead")
 		dead.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		m := newMasters(one, two, dead)
-		query := func(id saltpeter.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {
+		query := func(id model.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			start := time.Now()

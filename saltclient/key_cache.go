@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A node verifies a connecting wrapper with its minion's public key, which it reads from a master. Through salt-api,

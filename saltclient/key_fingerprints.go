@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Operators replace and delete minion keys on the masters while wrappers are connected. To notice that, the node polls

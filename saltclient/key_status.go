@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // This file finds out why a master does not treat a minion normally, for example because the minion's key is still

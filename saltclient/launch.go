@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A launch starts the wrapper, sp_wrapper, on a job's machines. The wrapper then connects to a node and asks for the
@@ -22,12 +22,12 @@ const StateDirOption = "sp_wrapper_state"
 // PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch
 // receive the same job, and each minion fills in its own ID and key directory.
 type PublicationBuilder struct {
-	Cluster  string                        // cluster UUID
-	Identity func() string                 // returns the current value of the wrapper_identity setting
-	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
+	Cluster  string                    // cluster UUID
+	Identity func() string             // returns the current value of the wrapper_identity setting
+	URLs     func(*model.Job) []string // returns the gateways that the job's wrappers dial
 	// Secrets returns the token that lets a wrapper join a launch, and the pin: the fingerprint of the CA that wrappers
 	// must trust.
-	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
+	Secrets func(model.LaunchID) (token, pin string, err error)
 	// Module makes minions start the wrapper with Saltpeter's own Salt module instead of cmd.run_all. The module must
 	// then be installed on all minions.
 	Module bool
@@ -47,7 +47,7 @@ type launchPayload struct {
 // Publication returns the Salt job that starts the wrappers of a launch. The window argument is how long each wrapper
 // has to start the command. The caller must set the Target field of the result.
 func (s *PublicationBuilder) Publication(
-	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+	launch *model.Launch, job *model.Job, window time.Duration,
 ) (*Publication, error) {
 	token, pin, err := s.Secrets(launch.ID)
 	if err != nil {

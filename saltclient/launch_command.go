@@ -3,7 +3,7 @@ package saltclient
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -61,8 +61,8 @@ const wrapperStartScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; ` +
 	// The function u tests whether $w is usable. If it isn't, try the other standard path of the wrapper.
 	`u || case $w in ` +
-	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` +
-	saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
+	model.WrapperPath + `) w=` + model.PackagedWrapperPath + `;; ` +
+	model.PackagedWrapperPath + `) w=` + model.WrapperPath + `;; esac; ` +
 	// If $w is still not usable, report on the configured path if that exists. $s is the command that fixes it.
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
 	// Neither path exists: exit with ExitMissing (127).
@@ -99,7 +99,7 @@ func (p *launchPayload) commandTemplate() string {
 // wrapperShellCommand returns a command line that runs the given shell script. The script's arguments are the wrapper's
 // path, followed by args. Flags for the minion's key and state directory are appended if needed.
 func (p *launchPayload) wrapperShellCommand(script string, args ...string) string {
-	if p.identity == saltpeter.IdentitySaltKey {
+	if p.identity == model.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)
 	}
 	flags := strings.Join(args, " ") + stateFlagTemplate

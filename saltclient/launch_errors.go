@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Refused returns a failure for each of the given machines on which the wrapper could not be started. A failure appears
 // only after the minion has reported it to a master. A decline appears only once, because the launch may then be sent
 // again. Refused implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
-	ctx context.Context, launch saltpeter.LaunchID, machines []string,
-) (failures []saltpeter.WrapperlessResult) {
+	ctx context.Context, launch model.LaunchID, machines []string,
+) (failures []model.WrapperlessResult) {
 	// Several masters may have a result from the same machine. Report each machine only once.
 	reported := make(map[string]bool)
 	addIfFailed := func(r *Return) {
@@ -23,7 +23,7 @@ func (m *Masters) Refused(
 			return
 		}
 		reported[r.Minion] = true
-		failures = append(failures, saltpeter.WrapperlessResult{
+		failures = append(failures, model.WrapperlessResult{
 			Machine:   r.Minion,
 			Declined:  true, // the machine did not run the command and never will
 			Unmatched: r.isTargetMismatch(),
@@ -31,7 +31,7 @@ func (m *Masters) Refused(
 		})
 	}
 
-	readJob := func(jobID saltpeter.LaunchID, outputLimit int, visit func(*Return)) {
+	readJob := func(jobID model.LaunchID, outputLimit int, visit func(*Return)) {
 		if unread := m.history.withoutDeclined(launch, jobID, machines); len(unread) > 0 {
 			m.forEachReturn(ctx, jobID, unread, outputLimit, visit)
 		}
@@ -69,7 +69,7 @@ func (m *Masters) Refused(
 // forEachReturn fetches the machines' results of a Salt job from all masters, and calls visit for each result. It
 // ignores errors from the masters.
 func (m *Masters) forEachReturn(
-	ctx context.Context, id saltpeter.LaunchID, machines []string, outputLimit int, visit func(*Return),
+	ctx context.Context, id model.LaunchID, machines []string, outputLimit int, visit func(*Return),
 ) {
 	fetch := func(ctx context.Context, master Master) ([]Return, error) {
 		return master.Returns(ctx, id, machines, outputLimit)

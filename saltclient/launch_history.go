@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
@@ -26,8 +26,8 @@ const (
 // also remembers when machines last connected or missed a ping.
 type launchRoutingHistory struct {
 	mu               sync.Mutex // guards the fields below
-	launches         map[saltpeter.LaunchID]*launchRecord
-	order            []saltpeter.LaunchID   // keys of launches, oldest first
+	launches         map[model.LaunchID]*launchRecord
+	order            []model.LaunchID       // keys of launches, oldest first
 	preferredMasters map[string]string      // machine → name of the master that it listens to
 	lastRoutes       map[string]route       // machine → how its last launch was sent
 	lastSeen         map[string]time.Time   // machine → when a wrapper last connected from it
@@ -36,25 +36,25 @@ type launchRoutingHistory struct {
 }
 
 type route struct {
-	launch saltpeter.LaunchID
+	launch model.LaunchID
 	master string
 }
 
 // launchRecord records how one launch was published.
 type launchRecord struct {
-	masters    []string             // masters that published the launch
-	bundles    []saltpeter.LaunchID // IDs of the Salt jobs that carried the launch together with others
-	isRepeated bool                 // the launch was sent again after a master had published it
+	masters    []string         // masters that published the launch
+	bundles    []model.LaunchID // IDs of the Salt jobs that carried the launch together with others
+	isRepeated bool             // the launch was sent again after a master had published it
 
 	// A minion ignores a job ID that it has seen, so each decline gives the launch a new one.
-	newJobIDs []saltpeter.LaunchID
+	newJobIDs []model.LaunchID
 	// declined holds, for each machine that has declined, the launch's job IDs until then.
-	declined map[string][]saltpeter.LaunchID
+	declined map[string][]model.LaunchID
 }
 
 func newLaunchHistory() launchRoutingHistory {
 	return launchRoutingHistory{
-		launches:         make(map[saltpeter.LaunchID]*launchRecord),
+		launches:         make(map[model.LaunchID]*launchRecord),
 		preferredMasters: make(map[string]string),
 		lastRoutes:       make(map[string]route),
 		lastSeen:         make(map[string]time.Time),
@@ -66,8 +66,8 @@ func newLaunchHistory() launchRoutingHistory {
 // mastersAndBundleIDs returns the names of the masters that published a launch. It also returns the IDs of the bundles
 // that included the launch. A bundle is a Salt job that carries several launches.
 func (h *launchRoutingHistory) mastersAndBundleIDs(
-	id saltpeter.LaunchID,
-) (masters []string, bundles []saltpeter.LaunchID) {
+	id model.LaunchID,
+) (masters []string, bundles []model.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if record := h.launches[id]; record != nil {
@@ -77,7 +77,7 @@ func (h *launchRoutingHistory) mastersAndBundleIDs(
 }
 
 // recordPublish records that a Salt master sent a launch, which starts wrappers on the given machines.
-func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string, machines ...string) {
+func (h *launchRoutingHistory) recordPublish(id model.LaunchID, master string, machines ...string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.lastRoutes) >= maxTrackedMachines {
@@ -94,7 +94,7 @@ func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master strin
 }
 
 // recordAttempt records that a launch is about to be sent, and reports whether its machines were sent it before.
-func (h *launchRoutingHistory) recordAttempt(launch *saltpeter.Launch) (isRepeat bool) {
+func (h *launchRoutingHistory) recordAttempt(launch *model.Launch) (isRepeat bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(launch.ID)
@@ -104,7 +104,7 @@ func (h *launchRoutingHistory) recordAttempt(launch *saltpeter.Launch) (isRepeat
 }
 
 // recordLaunchInBundle records that a launch was published together with others, as one Salt job with the ID bundleID.
-func (h *launchRoutingHistory) recordLaunchInBundle(id, bundleID saltpeter.LaunchID) {
+func (h *launchRoutingHistory) recordLaunchInBundle(id, bundleID model.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
@@ -112,30 +112,30 @@ func (h *launchRoutingHistory) recordLaunchInBundle(id, bundleID saltpeter.Launc
 }
 
 // ownJobIDs returns the IDs of the Salt jobs that may carry only this launch, oldest first.
-func (h *launchRoutingHistory) ownJobIDs(id saltpeter.LaunchID) []saltpeter.LaunchID {
+func (h *launchRoutingHistory) ownJobIDs(id model.LaunchID) []model.LaunchID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	ids := []saltpeter.LaunchID{id}
+	ids := []model.LaunchID{id}
 	if record := h.launches[id]; record != nil {
 		ids = append(ids, record.newJobIDs...)
 	}
 	return ids
 }
 
-func (h *launchRoutingHistory) currentJobID(id saltpeter.LaunchID) saltpeter.LaunchID {
+func (h *launchRoutingHistory) currentJobID(id model.LaunchID) model.LaunchID {
 	ids := h.ownJobIDs(id)
 	return ids[len(ids)-1]
 }
 
 // recordDeclines records that machines have declined a launch, and the job ID under which it is sent from now on.
-func (h *launchRoutingHistory) recordDeclines(id, newJobID saltpeter.LaunchID, machines []string) {
+func (h *launchRoutingHistory) recordDeclines(id, newJobID model.LaunchID, machines []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
 	if record.declined == nil {
-		record.declined = make(map[string][]saltpeter.LaunchID)
+		record.declined = make(map[string][]model.LaunchID)
 	}
-	used := slices.Concat([]saltpeter.LaunchID{id}, record.bundles, record.newJobIDs)
+	used := slices.Concat([]model.LaunchID{id}, record.bundles, record.newJobIDs)
 	for _, machine := range machines {
 		record.declined[machine] = used
 	}
@@ -143,7 +143,7 @@ func (h *launchRoutingHistory) recordDeclines(id, newJobID saltpeter.LaunchID, m
 }
 
 // withoutDeclined returns the machines whose returns to one of a launch's Salt jobs may still be news.
-func (h *launchRoutingHistory) withoutDeclined(id, jobID saltpeter.LaunchID, machines []string) []string {
+func (h *launchRoutingHistory) withoutDeclined(id, jobID model.LaunchID, machines []string) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.launches[id]
@@ -153,7 +153,7 @@ func (h *launchRoutingHistory) withoutDeclined(id, jobID saltpeter.LaunchID, mac
 }
 
 // getOrAddLaunch returns the launchRecord for id, and creates it if necessary. h.mu must be held.
-func (h *launchRoutingHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
+func (h *launchRoutingHistory) getOrAddLaunch(id model.LaunchID) *launchRecord {
 	if record := h.launches[id]; record != nil {
 		return record
 	}
@@ -170,7 +170,7 @@ func (h *launchRoutingHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchReco
 
 // recordWrapperConnected records that a wrapper connected from the given machine. It reports whether the launch was
 // repeated, so that any master may have reached the machine.
-func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) (wasRepeated bool) {
+func (h *launchRoutingHistory) recordWrapperConnected(id model.LaunchID, machine string) (wasRepeated bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	wasRepeated = h.launches[id] != nil && h.launches[id].isRepeated

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -25,22 +25,22 @@ const (
 func newTestStarter() *PublicationBuilder {
 	return &PublicationBuilder{
 		Cluster:  "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11",
-		Identity: func() string { return saltpeter.IdentitySaltKey },
-		URLs:     func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889", "wss://[fe80::1]:8889"} },
-		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return launchToken, launchPin, nil },
+		Identity: func() string { return model.IdentitySaltKey },
+		URLs:     func(*model.Job) []string { return []string{"wss://10.0.0.1:8889", "wss://[fe80::1]:8889"} },
+		Secrets:  func(model.LaunchID) (string, string, error) { return launchToken, launchPin, nil },
 	}
 }
 
-func newTestLaunch(t testing.TB) *saltpeter.Launch {
+func newTestLaunch(t testing.TB) *model.Launch {
 	t.Helper()
-	id, err := saltpeter.ParseLaunchID("20261123000000000001")
+	id, err := model.ParseLaunchID("20261123000000000001")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &saltpeter.Launch{ID: id, Run: 7, RunID: "backup_1795392000", Job: "backup", Machines: []string{"web-1"}}
+	return &model.Launch{ID: id, Run: 7, RunID: "backup_1795392000", Job: "backup", Machines: []string{"web-1"}}
 }
 
-func mustPublication(t testing.TB, s *PublicationBuilder, job *saltpeter.Job) *Publication {
+func mustPublication(t testing.TB, s *PublicationBuilder, job *model.Job) *Publication {
 	t.Helper()
 	p, err := s.Publication(newTestLaunch(t), job, time.Minute)
 	if err != nil {
@@ -50,7 +50,7 @@ func mustPublication(t testing.TB, s *PublicationBuilder, job *saltpeter.Job) *P
 }
 
 func TestLaunchCommand(t *testing.T) {
-	p := mustPublication(t, newTestStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
+	p := mustPublication(t, newTestStarter(), &model.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
 	want := minionEnvTemplate + "/bin/sh -c '" + wrapperStartScript +
 		"' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889'" +
@@ -63,8 +63,8 @@ func TestLaunchCommand(t *testing.T) {
 		t.Errorf("publication = %+v\nwant a quiet, templated cmd.run_all of %s", p, want)
 	}
 	s := newTestStarter()
-	s.Identity = func() string { return saltpeter.IdentityToken }
-	text := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string)
+	s.Identity = func() string { return model.IdentityToken }
+	text := mustPublication(t, s, &model.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string)
 	if !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
 		t.Errorf("command = %s, want --identity token and no --key", text)
 	}
@@ -73,7 +73,7 @@ func TestLaunchCommand(t *testing.T) {
 func TestLaunchModule(t *testing.T) {
 	s := newTestStarter()
 	s.Module = true
-	p := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/opt/my wrapper"})
+	p := mustPublication(t, s, &model.Job{WrapperPath: "/opt/my wrapper"})
 	want := map[string]any{
 		"launch_id": "20261123000000000001",
 		"cluster":   s.Cluster,
@@ -167,7 +167,7 @@ func TestLaunchCommandRendered(t *testing.T) {
 	}
 	opts = append(opts, map[string]any{"id": 4711, "pki_dir": "/p", "config_dir": "/p"}) // YAML reads it as a number
 	s := newTestStarter()
-	command := mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string)
+	command := mustPublication(t, s, &model.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string)
 	for i, got := range renderArgs(t, command, opts) {
 		id, dir := "4711", "/p"
 		if i < len(ids) {
@@ -241,8 +241,8 @@ func TestStartScript(t *testing.T) {
 // The Salt state and the OS package install the wrapper at different paths. A job that names one path must also find
 // the wrapper at the other.
 func TestStartScriptTriesBothStandardPaths(t *testing.T) {
-	for _, path := range []string{saltpeter.WrapperPath, saltpeter.PackagedWrapperPath, "/opt/sp_wrapper"} {
-		first, second := saltpeter.WrapperSearchPaths(path)
+	for _, path := range []string{model.WrapperPath, model.PackagedWrapperPath, "/opt/sp_wrapper"} {
+		first, second := model.WrapperSearchPaths(path)
 		for _, actualPath := range []string{first, second} {
 			root := t.TempDir()
 			err := errors.Join(
@@ -268,41 +268,41 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 
 func TestLaunchRejectsInvalidValues(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*PublicationBuilder, *saltpeter.Job)
+		change func(*PublicationBuilder, *model.Job)
 		want   string
 	}{
-		"a template in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" },
+		"a template in the path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "/x/{{ opts }}" },
 			"template"},
-		"a block in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{%y" },
+		"a block in the path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "/x{%y" },
 			"template"},
-		"a comment in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x{#y" },
+		"a comment in the path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "/x{#y" },
 			"template"},
-		"a relative path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" },
+		"a relative path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "sp_wrapper" },
 			"not absolute"},
-		"no path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
-		"a line in the path": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" },
+		"no path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "" }, "not absolute"},
+		"a line in the path": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "/x\n/y" },
 			"control character"},
-		"a path that is no text": {func(_ *PublicationBuilder, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
-		"an endless path": {func(_ *PublicationBuilder, j *saltpeter.Job) {
+		"a path that is no text": {func(_ *PublicationBuilder, j *model.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
+		"an endless path": {func(_ *PublicationBuilder, j *model.Job) {
 			j.WrapperPath = "/" + strings.Repeat("x", maxWrapperPathBytes)
 		}, "longer"},
-		"a template in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") },
+		"a template in a URL": {func(s *PublicationBuilder, _ *model.Job) { setGateways(s, "wss://{{x}}:1") },
 			"{{x}}"},
-		"a template in its path": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
+		"a template in its path": {func(s *PublicationBuilder, _ *model.Job) { setGateways(s, "wss://h:1/{{x}}") },
 			"not allowed"},
-		"a comma in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") },
+		"a comma in a URL": {func(s *PublicationBuilder, _ *model.Job) { setGateways(s, "wss://h:1/a,b") },
 			"not allowed"},
-		"a URL without TLS": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
-		"a password in a URL": {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") },
+		"a URL without TLS": {func(s *PublicationBuilder, _ *model.Job) { setGateways(s, "ws://h:1") }, "wss://"},
+		"a password in a URL": {func(s *PublicationBuilder, _ *model.Job) { setGateways(s, "wss://u:p@h:1") },
 			"not allowed"},
-		"no URL":       {func(s *PublicationBuilder, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
-		"an odd token": {func(s *PublicationBuilder, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
-		"no pin":       {func(s *PublicationBuilder, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
-		"an unknown kind of proof": {func(s *PublicationBuilder, _ *saltpeter.Job) {
+		"no URL":       {func(s *PublicationBuilder, _ *model.Job) { setGateways(s) }, "0 gateways"},
+		"an odd token": {func(s *PublicationBuilder, _ *model.Job) { setSecrets(s, "a b", launchPin) }, "token"},
+		"no pin":       {func(s *PublicationBuilder, _ *model.Job) { setSecrets(s, launchToken, "") }, "pin"},
+		"an unknown kind of proof": {func(s *PublicationBuilder, _ *model.Job) {
 			s.Identity = func() string { return "none" }
 		}, "salt-key, token"},
 	} {
-		s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/w"}
+		s, job := newTestStarter(), &model.Job{WrapperPath: "/w"}
 		c.change(s, job)
 		for _, s.Module = range []bool{false, true} {
 			p, err := s.Publication(newTestLaunch(t), job, time.Minute)
@@ -312,23 +312,23 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 		}
 	}
 	s, secretsErr := newTestStarter(), errors.New("no such key")
-	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return "", "", secretsErr }
-	_, err := s.Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)
+	s.Secrets = func(model.LaunchID) (string, string, error) { return "", "", secretsErr }
+	_, err := s.Publication(newTestLaunch(t), &model.Job{WrapperPath: "/w"}, time.Minute)
 	if !errors.Is(err, secretsErr) {
 		t.Errorf("err = %v, want the error from Secrets", err)
 	}
-	_, err = newTestStarter().Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0)
+	_, err = newTestStarter().Publication(newTestLaunch(t), &model.Job{WrapperPath: "/w"}, 0)
 	if !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("without a start window: err = %v, want errInvalidLaunch", err)
 	}
 }
 
 func setGateways(s *PublicationBuilder, urls ...string) {
-	s.URLs = func(*saltpeter.Job) []string { return urls }
+	s.URLs = func(*model.Job) []string { return urls }
 }
 
 func setSecrets(s *PublicationBuilder, token, pin string) {
-	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return token, pin, nil }
+	s.Secrets = func(model.LaunchID) (string, string, error) { return token, pin, nil }
 }
 
 const canary = "canary-7b1c"
@@ -364,7 +364,7 @@ func fillWithCanary(v reflect.Value) (filled int) {
 // The only job details that a launch sends through Salt are the wrapper path and the gateways. Not even the job's name
 // is sent.
 func TestLaunchOmitsJobDetails(t *testing.T) {
-	var job saltpeter.Job
+	var job model.Job
 	if n := fillWithCanary(reflect.ValueOf(&job).Elem()); n < 20 {
 		t.Fatalf("only %d fields hold the canary, want at least 20", n)
 	}
@@ -389,7 +389,7 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 
 // The command that starts a standby wrapper contains neither a launch ID nor a token.
 func TestStandbyCommand(t *testing.T) {
-	s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
+	s, job := newTestStarter(), &model.Job{WrapperPath: "/opt/my wrapper"}
 	p, err := s.StandbyPublication(job, 3*time.Second)
 	want := minionEnvTemplate + "/bin/sh -c '" + wrapperStartScript +
 		"' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
@@ -405,7 +405,7 @@ func TestStandbyCommand(t *testing.T) {
 		p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
 		t.Errorf("err = %v, publication = %+v, want saltpeter.wait with the path and no token", err, p)
 	}
-	s.Identity = func() string { return saltpeter.IdentityToken }
+	s.Identity = func() string { return model.IdentityToken }
 	if _, err := s.StandbyPublication(job, time.Second); !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("with wrapper_identity token: err = %v, want errInvalidLaunch", err)
 	}
@@ -425,12 +425,12 @@ func TestPrestarterByTargetType(t *testing.T) {
 		"nodegroup": false,
 		"ipcidr":    false,
 	} {
-		job := &saltpeter.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
+		job := &model.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
 		if got := m.Place(job); got != "/w" || m.Judged(job) == matchesByID {
 			t.Errorf("%s: Place = %q, Judged = %t, want /w, judged unless matched by ID", kind, got, m.Judged(job))
 		}
 	}
-	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}
+	job := &model.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}
 	if got := m.Place(job); got != "" {
 		t.Errorf("Place for a grain with a space = %q, want empty", got)
 	}

@@ -9,7 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The values of a launch are written into a Jinja template, which a minion renders and then splits into arguments. This
@@ -30,9 +30,9 @@ func (p *launchPayload) validate() error {
 	if err := validateNoSpecialChars("token", p.token); err != nil {
 		return err
 	}
-	if p.identity != saltpeter.IdentitySaltKey && p.identity != saltpeter.IdentityToken {
+	if p.identity != model.IdentitySaltKey && p.identity != model.IdentityToken {
 		return fmt.Errorf("%w: wrapper_identity %q (allowed: %s, %s)",
-			errInvalidLaunch, p.identity, saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
+			errInvalidLaunch, p.identity, model.IdentitySaltKey, model.IdentityToken)
 	}
 	if p.window <= 0 {
 		return fmt.Errorf("%w: start window %v", errInvalidLaunch, p.window)

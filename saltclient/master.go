@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Master is a connection to one Salt master. Its methods are safe for concurrent use, and return when their context is
@@ -29,7 +29,7 @@ type Master interface {
 
 	// Returns fetches the results that the given minions have sent so far for a Salt job, sorted by minion. The master
 	// may truncate each string in a result to outputLimit bytes. An error may come with partial results.
-	Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error)
+	Returns(ctx context.Context, id model.LaunchID, minions []string, outputLimit int) ([]Return, error)
 
 	// Key returns the public key that the master has accepted for a minion, as a PEM "PUBLIC KEY" block. It returns
 	// ErrNoKey if there is none.
@@ -57,7 +57,7 @@ func (e TargetExpression) isSentToMinionsUnexpanded() bool {
 }
 
 // jobTargetExpression returns a job's target expression.
-func jobTargetExpression(job *saltpeter.Job) TargetExpression {
+func jobTargetExpression(job *model.Job) TargetExpression {
 	return TargetExpression{Type: job.TargetType, Text: job.Targets}
 }
 
@@ -103,7 +103,7 @@ func (p *Ping) splitIntoSaltTargets() (out []TargetExpression) {
 
 // Publication is a Salt job to publish to minions. Its field names are part of the protocol between nodes.
 type Publication struct {
-	ID       saltpeter.LaunchID
+	ID       model.LaunchID
 	Target   TargetExpression
 	Function string         // for example "cmd.run_all"
 	Kwargs   map[string]any // arguments of Function: strings, booleans, numbers, and lists and maps of these

@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 const (
@@ -42,15 +42,15 @@ type Options struct {
 	Masters func() []Master
 	// Publication builds the Salt job that starts the wrappers of a launch. window is how long each wrapper has to
 	// start the command. The function need not set the Salt job's Target or ID.
-	Publication func(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error)
+	Publication func(launch *model.Launch, job *model.Job, window time.Duration) (*Publication, error)
 	// Waiting builds the Salt job that starts standby wrappers, which connect before a job is due. The wrappers connect
 	// at different times within spread. Only [Masters.Summon] needs it.
-	Waiting func(job *saltpeter.Job, spread time.Duration) (*Publication, error)
+	Waiting func(job *model.Job, spread time.Duration) (*Publication, error)
 	// Together reports whether concurrent launches may be combined into one Salt job. If it is nil, they may not.
 	Together func() bool
 	// QuestionID returns a Salt job ID that no launch will ever use. It is needed to query minions, to combine launches
 	// into one Salt job, and to start standby wrappers.
-	QuestionID func(machines []string) saltpeter.LaunchID
+	QuestionID func(machines []string) model.LaunchID
 	// PingTimeout returns how long a machine may take to reply to a ping. It can only lengthen the wait before a run
 	// counts a machine as down. It may be nil.
 	PingTimeout func() time.Duration
@@ -59,7 +59,7 @@ type Options struct {
 	LastRun func(TargetExpression) (members, unmatched []string)
 	// Members returns the machines of a job's own last run. If it is set, LastRun is used only while a master
 	// doesn't answer.
-	Members func(*saltpeter.Job) optional.Members
+	Members func(*model.Job) optional.Members
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool
@@ -237,8 +237,8 @@ var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, 
 // If the target is a list of IDs, the result also includes the IDs that no master has a key for. They count as down.
 // It includes the suspects too, which must not start without a ruling (see [Masters.FindSuspects]).
 func (m *Masters) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, job model.Job, subset []string, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	found, err := m.findMachines(ctx, &job)
 	machines := sortUnique(slices.Concat(found.all, found.suspects))
 	if err != nil && len(machines) == 0 {
@@ -269,9 +269,9 @@ func (m *Masters) Resolve(
 		}
 	}
 
-	resolved := make([]saltpeter.ResolvedMachine, len(machines))
+	resolved := make([]model.ResolvedMachine, len(machines))
 	for i, id := range machines {
-		resolved[i] = saltpeter.ResolvedMachine{Machine: id, Up: up[id]}
+		resolved[i] = model.ResolvedMachine{Machine: id, Up: up[id]}
 	}
 	return resolved, nil
 }

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -31,7 +31,7 @@ type stubMaster struct {
 	inFlight           int
 	maxInFlight        int // highest number of concurrent calls so far
 	health             Health
-	onWrapperConnected func(saltpeter.LaunchID, string)
+	onWrapperConnected func(model.LaunchID, string)
 }
 
 func (s *stubMaster) Name() string { return s.name }
@@ -139,7 +139,7 @@ func (s *stubMaster) Ping(ctx context.Context, ping Ping, answered func(string))
 	return nil
 }
 
-func (s *stubMaster) Returns(context.Context, saltpeter.LaunchID, []string, int) ([]Return, error) {
+func (s *stubMaster) Returns(context.Context, model.LaunchID, []string, int) ([]Return, error) {
 	return nil, nil
 }
 
@@ -170,7 +170,7 @@ func newStubMasters(limits Limits, stubs ...*stubMaster) *Masters {
 			}
 			return out
 		},
-		Publication: func(*saltpeter.Launch, *saltpeter.Job, time.Duration) (*Publication, error) {
+		Publication: func(*model.Launch, *model.Job, time.Duration) (*Publication, error) {
 			return &Publication{Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "true"}}, nil
 		},
 		Limits: limits, Logger: slog.New(slog.DiscardHandler),
@@ -188,10 +188,10 @@ func newTwoStubMasters() (a, b *stubMaster, m *Masters) {
 	return a, b, newStubMasters(Limits{}, a, b)
 }
 
-var webJob = &saltpeter.Job{Name: "web", Targets: []string{"*"}, TargetType: "glob"}
+var webJob = &model.Job{Name: "web", Targets: []string{"*"}, TargetType: "glob"}
 
-func newLaunch(id saltpeter.LaunchID, machines ...string) *saltpeter.Launch {
-	return &saltpeter.Launch{ID: id, Machines: machines}
+func newLaunch(id model.LaunchID, machines ...string) *model.Launch {
+	return &model.Launch{ID: id, Machines: machines}
 }
 
 func assertStrings(t *testing.T, label string, got []string, want ...string) {
@@ -206,7 +206,7 @@ func TestResolveCombinesMasters(t *testing.T) {
 		a := &stubMaster{name: "a", keys: []string{"m1", "m2"}, connected: []string{"m1"}}
 		b := &stubMaster{name: "b", keys: []string{"m2", "m3"}, connected: []string{"m2"}}
 		m := newStubMasters(Limits{}, a, b)
-		resolveNames := func(job *saltpeter.Job, subset []string, up bool) (out []string) {
+		resolveNames := func(job *model.Job, subset []string, up bool) (out []string) {
 			t.Helper()
 			found, err := m.Resolve(t.Context(), *job, subset, up)
 			if err != nil {
@@ -227,14 +227,14 @@ func TestResolveCombinesMasters(t *testing.T) {
 		if elapsed := time.Since(start); elapsed != pingFallbackDelay+pingIdleTimeout {
 			t.Errorf("Resolve with one machine down took %s, want the fallback delay plus idle timeout", elapsed)
 		}
-		list := &saltpeter.Job{TargetType: "list", Targets: []string{"m3", "nobody"}}
+		list := &model.Job{TargetType: "list", Targets: []string{"m3", "nobody"}}
 		assertStrings(t, "list", resolveNames(list, nil, false), "m3", "nobody")
 
 		b.setError(ErrUnreachable)
 		assertStrings(t, "one master down", resolveNames(webJob, nil, false), "m1", "m2", "m3")
 		a.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
 		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrExpression) ||
-			!errors.Is(err, ErrUnreachable) || saltpeter.CodeOf(err) == saltpeter.CodeInvalid {
+			!errors.Is(err, ErrUnreachable) || model.CodeOf(err) == model.CodeInvalid {
 			t.Errorf("err = %v, want ErrExpression and ErrUnreachable, but not CodeInvalid", err)
 		}
 	})
@@ -357,7 +357,7 @@ func TestMastersFailWithoutMaster(t *testing.T) {
 func TestPublishFailsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := newTwoStubMasters()
-		publish := func(id saltpeter.LaunchID, machines ...string) error {
+		publish := func(id model.LaunchID, machines ...string) error {
 			return m.Publish(t.Context(), newLaunch(id, machines...), webJob, time.Minute)
 		}
 		if err := publish(1, "m1", "m2"); err != nil {
@@ -405,7 +405,7 @@ func TestResolveSharesSlowDataMatch(t *testing.T) {
 			a.keys = append(a.keys, fmt.Sprintf("m%03d", i))
 		}
 		m := newStubMasters(Limits{}, a)
-		job := saltpeter.Job{TargetType: "grain", Targets: []string{"role:web"}}
+		job := model.Job{TargetType: "grain", Targets: []string{"role:web"}}
 		var wg sync.WaitGroup
 		for i := range 100 {
 			wg.Go(func() {
@@ -431,7 +431,7 @@ func TestPublishReportsUnreachedMachines(t *testing.T) {
 	a.keys = []string{"m1"}
 	b.setError(fmt.Errorf("%w: it is\nbeing restarted", ErrUnreachable))
 	err := m.Publish(t.Context(), newLaunch(1, "m1", "m2"), webJob, time.Minute)
-	var unreached saltpeter.UnreachedError
+	var unreached model.UnreachedError
 	if !errors.As(err, &unreached) || len(unreached) != 1 ||
 		unreached["m2"] != "b: salt master can't be reached: it is being restarted" {
 		t.Errorf("err = %v, unreached = %q, want only m2, with master b's error", err, unreached)
@@ -470,7 +470,7 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 		a.hangs = true
 		start := time.Now()
 		var wg sync.WaitGroup
-		for i := range saltpeter.LaunchID(100) {
+		for i := range model.LaunchID(100) {
 			wg.Go(func() {
 				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil ||
 					time.Since(start) > masterCallTimeout {
@@ -505,7 +505,7 @@ func TestResolveDoesNotClearMasterFailure(t *testing.T) {
 				t.Fatal(err)
 			}
 			start := time.Now()
-			err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute)
+			err := m.Publish(t.Context(), newLaunch(model.LaunchID(i), "m1"), webJob, time.Minute)
 			if err != nil || time.Since(start) != want {
 				t.Errorf("launch %d: %v after %s, want %s", i, err, time.Since(start), want)
 			}
@@ -543,7 +543,7 @@ func TestPublishLearnsPreferredMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.connected, b.connected = []string{"m1"}, []string{"m2", "m3"}
-		publish := func(id saltpeter.LaunchID, machines ...string) {
+		publish := func(id model.LaunchID, machines ...string) {
 			t.Helper()
 			if err := m.Publish(t.Context(), newLaunch(id, machines...), webJob, time.Minute); err != nil {
 				t.Fatal(err)
@@ -575,7 +575,7 @@ func TestExecuteSkipsFailingPreferredMaster(t *testing.T) {
 		m.history.preferredMasters["m1"] = "b"
 		b.hangs = true
 		for range 2 {
-			left, err := m.Execute(t.Context(), newLaunch(7, "m1"), &saltpeter.Job{Command: "true"},
+			left, err := m.Execute(t.Context(), newLaunch(7, "m1"), &model.Job{Command: "true"},
 				time.Now().Add(2*time.Second))
 			if len(left) > 0 {
 				t.Errorf("some machines were not reached: %v", err)
@@ -642,7 +642,7 @@ func TestPingSplitsLongLists(t *testing.T) {
 			"grain": {"resolve grain", "ping grain *", "ping compound (,G@*,),and,(,L@m000,)"},
 			"list":  append(fiveLists, "ping list m000"),
 		} {
-			job := saltpeter.Job{TargetType: kind, Targets: []string{"*"}, NumberOfTargets: 1}
+			job := model.Job{TargetType: kind, Targets: []string{"*"}, NumberOfTargets: 1}
 			if kind == "list" {
 				job.Targets = a.keys
 			}
@@ -686,7 +686,7 @@ func TestPingFallbackRestartsIdleTimeout(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.connected, b.connected = []string{"m1"}, []string{"m2"}
 		b.latency = pingIdleTimeout - pingFallbackDelay/2
-		job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+		job := model.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
 		resolved, err := m.Resolve(t.Context(), job, nil, true)
 		if err != nil {
 			t.Fatal(err)
@@ -709,7 +709,7 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 		a := &stubMaster{name: "a", keys: []string{"m1"}}
 		b := &stubMaster{name: "b", keys: []string{"m2"}}
 		m := newStubMasters(Limits{}, a, b)
-		job := saltpeter.Job{TargetType: "nodegroup", Targets: []string{"web"}}
+		job := model.Job{TargetType: "nodegroup", Targets: []string{"web"}}
 		unknownGroupErr := fmt.Errorf("%w: unknown nodegroup", ErrExpression)
 		for i, c := range []struct {
 			a, b error
@@ -748,7 +748,7 @@ func TestResolveAssumesUpWhenMasterFails(t *testing.T) {
 				m.opts.Masters = func() []Master { return []Master{a, fileBackedMaster{b}} }
 			}
 			up := func(wanted int) (up []string) {
-				found, err := m.Resolve(t.Context(), saltpeter.Job{
+				found, err := m.Resolve(t.Context(), model.Job{
 					TargetType: "glob", Targets: []string{"*"}, NumberOfTargets: wanted,
 				}, nil, true)
 				if err != nil || len(found) != 4 {
@@ -807,7 +807,7 @@ func TestResolveWaitsForSlowMachinesUntilPingTimeout(t *testing.T) {
 			a.connected, b.connected = []string{"m1"}, []string{"m2"}
 			b.latency = 10 * time.Second
 
-			job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+			job := model.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
 			resolved, err := m.Resolve(t.Context(), job, nil, true)
 			if err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up != wantUp {
 				t.Errorf("Resolve with a timeout of %s = %+v, %v, want m1 up, and m2 up = %t",
@@ -825,7 +825,7 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 		m.WrapperConnected(1, "m2")
 		time.Sleep(pingIdleTimeout / 2)
 		for _, want := range []bool{true, false} {
-			job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+			job := model.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
 			resolved, err := m.Resolve(t.Context(), job, nil, true)
 			if err != nil {
 				t.Fatal(err)
@@ -845,7 +845,7 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 250 {
 			wg.Go(func() {
-				err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute)
+				err := m.Publish(t.Context(), newLaunch(model.LaunchID(i), "m1"), webJob, time.Minute)
 				if err != nil {
 					t.Error(err)
 				}
@@ -876,7 +876,7 @@ func TestPublishByteLimit(t *testing.T) {
 			m := newStubMasters(Limits{Bytes: 3 << 20}, a) // one publish is about 270 bytes
 			m.checkHealth(t.Context())
 			start := time.Now()
-			for i := range saltpeter.LaunchID(11) {
+			for i := range model.LaunchID(11) {
 				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil {
 					t.Error(err)
 				}
@@ -1027,7 +1027,7 @@ func TestKeysDenialDoesNotFailMaster(t *testing.T) {
 
 func TestLaunchHistoryIsBounded(t *testing.T) {
 	history := newLaunchHistory()
-	for i := range saltpeter.LaunchID(3 * maxTrackedLaunches) {
+	for i := range model.LaunchID(3 * maxTrackedLaunches) {
 		history.recordPublish(i, "a")
 	}
 	oldest, _ := history.mastersAndBundleIDs(0)

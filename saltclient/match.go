@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Before a run starts, the node asks the masters which minions match the job's target expression. Masters can know
@@ -160,7 +160,7 @@ func errorForEmptyMatch(failures []masterReply[MatchResult]) error {
 		}
 	}
 	// Every failure is a rejection, so the expression itself is invalid.
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
+	return model.Errorf(model.CodeInvalid, "%w", err)
 }
 
 // resolveOnMasters calls resolve for all connections concurrently, and separates the answers from the failures. After
@@ -299,7 +299,7 @@ func (m *Masters) expand(e TargetExpression) TargetExpression {
 }
 
 // withExpandedTargets returns the job as its minions should check it.
-func (m *Masters) withExpandedTargets(ctx context.Context, job *saltpeter.Job) *saltpeter.Job {
+func (m *Masters) withExpandedTargets(ctx context.Context, job *model.Job) *model.Job {
 	e := jobTargetExpression(job)
 	if hasNodegroup(e.minionDataMatchTerms()) {
 		if _, isKnown := m.expansions.lookup(e.cacheKey()); !isKnown { // an earlier leader has matched the run

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
@@ -46,7 +46,7 @@ type siteMachine struct {
 type simulatedSite struct {
 	*site
 	rng        *rand.Rand
-	job        *saltpeter.Job
+	job        *model.Job
 	usesPillar bool
 	machines   []*siteMachine
 	stopLeader context.CancelFunc
@@ -307,9 +307,9 @@ func (s *simulatedSite) settle(run *siteRun, machines []string, cause optional.S
 		mu.Lock()
 		defer mu.Unlock()
 		switch ruling.State {
-		case saltpeter.Launched:
+		case model.Launched:
 			return
-		case saltpeter.Unmatched:
+		case model.Unmatched:
 			run.machines = slices.DeleteFunc(run.machines, func(name string) bool { return name == machine })
 		default:
 			run.disputed = append(run.disputed, machine)
@@ -350,7 +350,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 	})
 
 	for attempt, isFirst := 0, true; attempt < 6 && len(silent) > 0; attempt++ {
-		s.Publish(ctx, &saltpeter.Launch{ID: id, Machines: silent, IsFirstAttempt: isFirst}, s.job, time.Minute)
+		s.Publish(ctx, &model.Launch{ID: id, Machines: silent, IsFirstAttempt: isFirst}, s.job, time.Minute)
 		isFirst = false
 		for _, refusal := range s.Refused(ctx, id, silent) {
 			ended := []string{refusal.Machine}

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
@@ -44,19 +44,19 @@ func newSite(t *testing.T, members ...string) *site {
 	return s
 }
 
-func (s *site) nextID([]string) saltpeter.LaunchID { return saltpeter.LaunchID(1000 + s.lastID.Add(1)) }
+func (s *site) nextID([]string) model.LaunchID { return model.LaunchID(1000 + s.lastID.Add(1)) }
 
 func (s *site) replaceLeader() {
 	builder := saltclient.PublicationBuilder{
 		Cluster:  "c",
-		Identity: func() string { return saltpeter.IdentityToken },
-		URLs:     func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
-		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
+		Identity: func() string { return model.IdentityToken },
+		URLs:     func(*model.Job) []string { return []string{"wss://h:1"} },
+		Secrets:  func(model.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	s.Masters = saltclient.NewMasters(saltclient.Options{
 		Masters: func() []saltclient.Master { return s.masters },
 		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
-		Members: func(*saltpeter.Job) optional.Members {
+		Members: func(*model.Job) optional.Members {
 			return optional.Members{Current: s.members, Former: s.membersBeforeEdit, Picked: s.picked}
 		},
 		Publication: builder.Publication,
@@ -65,14 +65,14 @@ func (s *site) replaceLeader() {
 	})
 }
 
-func compoundJob(targets string) *saltpeter.Job {
-	return &saltpeter.Job{
+func compoundJob(targets string) *model.Job {
+	return &model.Job{
 		TargetType: "compound", Targets: []string{targets}, Command: "true", WrapperPath: "/w", UseWrapper: true,
 	}
 }
 
 // withoutLeavers settles the suspects among the machines, and removes those that have left.
-func (s *site) withoutLeavers(job *saltpeter.Job, found []saltpeter.ResolvedMachine) []saltpeter.ResolvedMachine {
+func (s *site) withoutLeavers(job *model.Job, found []model.ResolvedMachine) []model.ResolvedMachine {
 	var names []string
 	for _, machine := range found {
 		names = append(names, machine.Machine)
@@ -80,9 +80,9 @@ func (s *site) withoutLeavers(job *saltpeter.Job, found []saltpeter.ResolvedMach
 	var states sync.Map
 	s.Settle(s.t.Context(), job, s.FindSuspects(job, names), optional.FoundByMatch,
 		func(machine string, ruling optional.Ruling) { states.Store(machine, ruling.State) })
-	return slices.DeleteFunc(found, func(machine saltpeter.ResolvedMachine) bool {
+	return slices.DeleteFunc(found, func(machine model.ResolvedMachine) bool {
 		state, _ := states.Load(machine.Machine)
-		return state == saltpeter.Unmatched
+		return state == model.Unmatched
 	})
 }
 
@@ -343,7 +343,7 @@ func TestNewLeaderExpandsNodegroupBeforeLaunch(t *testing.T) {
 		s.UpdateMinion("db2", breakPillar)
 		job := compoundJob("others")
 		job.TargetType = "nodegroup"
-		launch := &saltpeter.Launch{ID: s.nextID(nil), Machines: []string{"db1", "db2"}}
+		launch := &model.Launch{ID: s.nextID(nil), Machines: []string{"db1", "db2"}}
 
 		err := s.Publish(t.Context(), launch, job, time.Minute)
 
@@ -366,8 +366,8 @@ func TestNewLeaderExpandsNodegroupWithoutMissingMaster(t *testing.T) {
 		s.masters[1] = deadMaster{elsewhere.NewMaster("two")}
 		job := compoundJob("databases")
 		job.TargetType = "nodegroup"
-		wrapped := &saltpeter.Launch{ID: s.nextID(nil), Machines: s.members}
-		direct := &saltpeter.Launch{ID: s.nextID(nil), Machines: s.members}
+		wrapped := &model.Launch{ID: s.nextID(nil), Machines: s.members}
+		direct := &model.Launch{ID: s.nextID(nil), Machines: s.members}
 
 		found, err := s.Resolve(t.Context(), *job, nil, false)
 		s.masters[1] = elsewhere.NewMaster("two")
@@ -377,7 +377,7 @@ func TestNewLeaderExpandsNodegroupWithoutMissingMaster(t *testing.T) {
 		if err != nil || len(found) != 3 {
 			t.Errorf("machines = %v (%v), want all members", found, err)
 		}
-		for _, id := range []saltpeter.LaunchID{wrapped.ID, direct.ID} {
+		for _, id := range []model.LaunchID{wrapped.ID, direct.ID} {
 			if got := fmt.Sprint(s.Executions(id), elsewhere.Executions(id)); got != "map[db1:1 db2:1] map[db3:1]" {
 				t.Errorf("executions of %d = %s, want one on each member", id, got)
 			}
@@ -537,7 +537,7 @@ func (s *site) describeCandidates(targets string, count int) string {
 func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 	launch := func(s *site) {
 		id := s.nextID(nil)
-		s.Publish(s.t.Context(), &saltpeter.Launch{ID: id, Machines: []string{"db2"}}, compoundJob("*"), time.Minute)
+		s.Publish(s.t.Context(), &model.Launch{ID: id, Machines: []string{"db2"}}, compoundJob("*"), time.Minute)
 		s.WrapperConnected(id, "db2")
 	}
 	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) }
@@ -592,7 +592,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 func TestRedefinedNodegroupIsExpandedWhileMasterIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "db1")
-		job := &saltpeter.Job{TargetType: "nodegroup", Targets: []string{"live"}, Command: "true", WrapperPath: "/w"}
+		job := &model.Job{TargetType: "nodegroup", Targets: []string{"live"}, Command: "true", WrapperPath: "/w"}
 		s.DefineNodegroup("live", "db1 and G@role:db")
 		s.Resolve(t.Context(), *job, nil, false)
 		s.masters[1] = deadMaster{s.masters[1]}
@@ -685,7 +685,7 @@ func TestMachineWhoseKeyIsDeletedBeforeItsTurnHasLeft(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			s := newSite(t)
 			s.UpdateMinion("db2", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Pending = true, test.isPending })
-			launch := &saltpeter.Launch{ID: 1, Machines: []string{"db1", "db2"}}
+			launch := &model.Launch{ID: 1, Machines: []string{"db1", "db2"}}
 
 			publishErr := s.Publish(t.Context(), launch, compoundJob(test.targets), time.Minute)
 			_, executeErr := s.Execute(t.Context(), launch, compoundJob(test.targets), time.Now().Add(time.Minute))
@@ -708,8 +708,8 @@ func TestMinionIsReachedAfterEachFailover(t *testing.T) {
 		s := newSite(t)
 		s.masters = append(s.masters, s.NewMaster("three"))
 		go s.Run(t.Context())
-		job := &saltpeter.Job{TargetType: "glob", Targets: []string{"db*"}, Command: "true", WrapperPath: "/w"}
-		launch := &saltpeter.Launch{Machines: []string{"db1", "db2"}}
+		job := &model.Job{TargetType: "glob", Targets: []string{"db*"}, Command: "true", WrapperPath: "/w"}
+		launch := &model.Launch{Machines: []string{"db1", "db2"}}
 		countPublishesUntilStart := func() (count int) {
 			for launch.ID++; len(s.Executions(launch.ID)) < 2 && count < 9; count++ {
 				s.Publish(t.Context(), launch, job, time.Minute)
@@ -754,7 +754,7 @@ func TestCommandWithoutWrapperWaitsOnlyForNewSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "db1", "db2")
 		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Down = true })
-		launch := &saltpeter.Launch{Machines: []string{"db1", "db2"}}
+		launch := &model.Launch{Machines: []string{"db1", "db2"}}
 
 		for _, want := range []string{"db2", ""} {
 			launch.ID++

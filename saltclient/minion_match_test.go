@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -35,7 +35,7 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		{"ipcidr", "10.0.0.0/8", []string{"S@10.0.0.0/8"}},
 		{"compound", "G@role:db and  not web1", []string{"G@role:db", "and", "not", "web1"}},
 	} {
-		job := &saltpeter.Job{
+		job := &model.Job{
 			WrapperPath: "/w", TargetType: c.kind, Targets: []string{c.text}, Command: command, Cwd: cwd,
 		}
 		launchCmd := mustPublication(t, newTestStarter(), job).Kwargs["cmd"].(string)

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A ping finds out which machines are up. A minion may listen to only one of several masters, so a ping has two stages.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Starting a wrapper through Salt takes time. A standby wrapper avoids that delay: it is started before a job is due,
@@ -24,14 +24,14 @@ import (
 // over a period whose length is the spread argument.
 //
 // The caller must set the Publication's ID and Target fields.
-func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
-	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
+func (s *PublicationBuilder) StandbyPublication(job *model.Job, spread time.Duration) (*Publication, error) {
+	if identity := s.Identity(); identity != model.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
 	}
 
 	// A standby wrapper authenticates only with the machine's key, so it needs no token. The launch ID is arbitrary,
 	// because only the CA's fingerprint (the pin) is used.
-	_, pin, err := s.Secrets(saltpeter.LaunchIDAt(time.Now()))
+	_, pin, err := s.Secrets(model.LaunchIDAt(time.Now()))
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 		"--cluster", payload.cluster,
 		"--urls", shellQuote(strings.Join(payload.urls, ",")),
 		"--pin", payload.pin,
-		"--identity", saltpeter.IdentitySaltKey,
+		"--identity", model.IdentitySaltKey,
 		"--key", keyPathTemplate,
 		"--place", shellQuote(payload.wrapperPath),
 		"--spread", spread.String(),
@@ -82,7 +82,7 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 // Place returns "" if the job can't use standby wrappers.
 //
 // Place implements scheduler.Prestarter.
-func (m *Masters) Place(job *saltpeter.Job) string {
+func (m *Masters) Place(job *model.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() && !target.canIntersectWithMinions() {
 		return "" // Judge could not limit its ping to the machines that match the target
@@ -100,13 +100,13 @@ func (e TargetExpression) canIntersectWithMinions() bool {
 
 // Judged reports whether the job selects its machines by Salt grains or pillar data. If so, each machine must check for
 // itself whether it matches. Judged implements scheduler.Prestarter.
-func (m *Masters) Judged(job *saltpeter.Job) bool {
+func (m *Masters) Judged(job *model.Job) bool {
 	return jobTargetExpression(job).dependsOnMinionData()
 }
 
 // Judge returns those of the machines that match the job's target by their own Salt grains or pillar. It implements
 // scheduler.Prestarter.
-func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error) {
+func (m *Masters) Judge(ctx context.Context, job *model.Job, machines []string) (confirmed []string, err error) {
 	var mu sync.Mutex
 	err = m.JudgeEach(ctx, job, machines, func(machine string) {
 		mu.Lock()
@@ -118,7 +118,7 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 
 // JudgeEach is like Judge, but calls onConfirmed for each machine as it replies.
 func (m *Masters) JudgeEach(
-	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
+	ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string),
 ) error {
 	e := jobTargetExpression(job)
 	// Through salt-api, the polls for a question's answers would take the runners that matches need. If all masters are
@@ -185,7 +185,7 @@ func (m *Masters) confirmByPing(
 
 // Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the
 // wrappers connect, so that they don't all connect at once. Summon implements scheduler.Prestarter.
-func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
+func (m *Masters) Summon(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error {
 	buildStandbyPublication := m.opts.Waiting
 	p, err := buildStandbyPublication(job, spread)
 	if err != nil {
@@ -193,7 +193,7 @@ func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []str
 	}
 	p.ID = m.opts.QuestionID(machines) // a Salt job ID that no real launch uses
 	const viaAllMasters = true         // a repeat would come too late for the next start
-	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
+	err = m.publishToAllMachines(ctx, p, &model.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.
 	if _, ok := errors.AsType[unknownMinionsError](err); ok {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Publishing a launch sends a Salt job that starts the wrapper on the launch's machines. A master answers a publish
@@ -19,13 +19,13 @@ import (
 // If one master fails or does not know a machine, Publish tries the next one. A repeated call for the same launch
 // goes through all masters, because the machines may listen to any of them.
 func (m *Masters) Publish(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration,
 ) error {
 	if launch.IsFollowUp {
 		return m.publishFollowUp(ctx, launch, *job, window)
 	}
 	jobID := m.history.currentJobID(launch.ID)
-	build := func(job *saltpeter.Job) (*Publication, error) {
+	build := func(job *model.Job) (*Publication, error) {
 		p, err := m.opts.Publication(launch, job, window)
 		if err == nil {
 			p.Target = jobTargetExpression(job)
@@ -50,7 +50,7 @@ func (m *Masters) Publish(
 // publishFollowUp starts further wrappers for a launch. After a reboot, a minion may have other grains, and listen to
 // another master.
 func (m *Masters) publishFollowUp(
-	ctx context.Context, launch *saltpeter.Launch, job saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *model.Launch, job model.Job, window time.Duration,
 ) error {
 	job.TargetType = "list"
 	job.Targets = launch.Machines
@@ -69,7 +69,7 @@ func (m *Masters) publishFollowUp(
 // publishToAllMachines sends the Salt job p to all machines of a launch, through as many masters as necessary. With
 // viaAll, it also uses every other master that works.
 func (m *Masters) publishToAllMachines(
-	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job, viaAll bool,
+	ctx context.Context, p *Publication, launch *model.Launch, job *model.Job, viaAll bool,
 ) error {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -106,7 +106,7 @@ func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
 	}
-	reasons := make(saltpeter.UnreachedError, len(machines))
+	reasons := make(model.UnreachedError, len(machines))
 	text := summarizeError(errors.Join(errs...).Error())
 	for _, id := range machines {
 		reasons[id] = text
@@ -116,7 +116,7 @@ func newUnreachedError(machines []string, errs []error) error {
 
 // splitIntoRecipientGroups splits the machines of a launch into groups. Each group can be reached by publishing one
 // Salt job.
-func splitIntoRecipientGroups(launch *saltpeter.Launch, target TargetExpression, machines []string) []recipientGroup {
+func splitIntoRecipientGroups(launch *model.Launch, target TargetExpression, machines []string) []recipientGroup {
 	// A large launch for all of the job's machines needs only one publish, to the job's own target expression. The
 	// expression may match extra machines by now. That is harmless, because they get no permission to run the command.
 	// But a master publishes nothing to grains or pillar that its cache has lost.
@@ -167,7 +167,7 @@ func (m *Masters) publishToGroup(
 }
 
 // WrapperConnected records that a wrapper on the given machine has connected for the given launch.
-func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
+func (m *Masters) WrapperConnected(id model.LaunchID, machine string) {
 	wasRepeated := m.history.recordWrapperConnected(id, machine)
 	if wasRepeated && len(m.lastListedConnections()) > 1 {
 		m.unlocated.Store(machine, nil)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A master can pass every health check although no minion accepts its jobs, for example after the master's own key has

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A ping through another node is one request, which stays open while that node waits for minions that are down or

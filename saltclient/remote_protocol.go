@@ -8,7 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file defines the messages with which one node uses the Salt master of another node. They are encoded as CBOR.
@@ -38,13 +38,13 @@ const (
 type remoteRequest struct {
 	Kind remoteRequestKind `cbor:"1,keyasint"`
 	// Timeout is how long the sender waits. Zero means no limit.
-	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
-	Term    uint64             `cbor:"3,keyasint,omitempty"` // the sender's Raft term, for a publish
-	Target  TargetExpression   `cbor:"4,keyasint,omitzero"`
-	Publish *Publication       `cbor:"5,keyasint,omitempty"`
-	Minions []string           `cbor:"6,keyasint,omitempty"`
-	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
-	Output  int                `cbor:"8,keyasint,omitempty"` // output limit for the minions' results, in bytes
+	Timeout time.Duration    `cbor:"2,keyasint,omitempty"`
+	Term    uint64           `cbor:"3,keyasint,omitempty"` // the sender's Raft term, for a publish
+	Target  TargetExpression `cbor:"4,keyasint,omitzero"`
+	Publish *Publication     `cbor:"5,keyasint,omitempty"`
+	Minions []string         `cbor:"6,keyasint,omitempty"`
+	ID      model.LaunchID   `cbor:"7,keyasint,omitempty"`
+	Output  int              `cbor:"8,keyasint,omitempty"` // output limit for the minions' results, in bytes
 	// Offset is how many bytes of the first minion's output the sender has already received in earlier responses.
 	// For kindPingReplies, it is the number of replies.
 	Offset int `cbor:"9,keyasint,omitempty"`

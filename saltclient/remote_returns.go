@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The results of a Salt job can be too large for one message between nodes, so they are sent in pages. Results are
@@ -21,7 +21,7 @@ const (
 
 // Returns implements Master. It fetches the minions' results from the other node, in several pages if they are large.
 func (r *RemoteMaster) Returns(
-	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
+	ctx context.Context, id model.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	var returns []Return
 	req := &remoteRequest{Kind: kindReturns, ID: id, Minions: sortUnique(slices.Clone(minions)), Output: outputLimit}

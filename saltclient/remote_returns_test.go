@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // returnsMaster is a stub master with a fixed set of returns.
@@ -21,7 +21,7 @@ type returnsMaster struct {
 }
 
 func (master *returnsMaster) Returns(
-	_ context.Context, _ saltpeter.LaunchID, minions []string, _ int,
+	_ context.Context, _ model.LaunchID, minions []string, _ int,
 ) ([]Return, error) {
 	return slices.DeleteFunc(slices.Clone(master.returns), func(r Return) bool {
 		return !slices.Contains(minions, r.Minion)
@@ -95,7 +95,7 @@ func TestReturnedOverSlowLink(t *testing.T) {
 		m.opts.Masters = func() []Master { return []Master{&stubMaster{name: "a"}, slow} }
 		polls := 0
 		for ; len(launch.Machines) > 0; polls++ {
-			got, err := m.Returned(t.Context(), launch, &saltpeter.Job{OutputLimit: 1 << 20})
+			got, err := m.Returned(t.Context(), launch, &model.Job{OutputLimit: 1 << 20})
 			if err != nil || len(got) == 0 {
 				t.Fatalf("poll %d: got %d returns, %v, want at least one", polls, len(got), err)
 			}

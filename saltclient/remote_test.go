@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // recordingMaster is a stub master that records its last publication, and has fixed results for Returns and Health.
@@ -27,7 +27,7 @@ func (master *recordingMaster) Publish(ctx context.Context, p *Publication) ([]s
 	return master.stubMaster.Publish(ctx, p)
 }
 
-func (master *recordingMaster) Returns(_ context.Context, id saltpeter.LaunchID, _ []string, _ int) ([]Return, error) {
+func (master *recordingMaster) Returns(_ context.Context, id model.LaunchID, _ []string, _ int) ([]Return, error) {
 	return []Return{{Minion: "m1", Code: 3, Stdout: id.String()}}, nil
 }
 
@@ -259,7 +259,7 @@ func TestResolveExpressionRejectedByAllMasters(t *testing.T) {
 		for _, s := range []*stubMaster{a, b} {
 			s.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
 		}
-		if _, err := m.Resolve(t.Context(), *webJob, nil, false); saltpeter.CodeOf(err) != saltpeter.CodeInvalid ||
+		if _, err := m.Resolve(t.Context(), *webJob, nil, false); model.CodeOf(err) != model.CodeInvalid ||
 			!errors.Is(err, ErrExpression) {
 			t.Error(err)
 		}
@@ -270,10 +270,10 @@ func TestResolveExpressionRejectedByAllMasters(t *testing.T) {
 func TestPublishReportsUnknownMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, b, m := newTwoStubMasters()
-		job := &saltpeter.Job{TargetType: "list", Targets: []string{"m1", "ghost"}}
-		publish := func(id saltpeter.LaunchID) map[string]string {
+		job := &model.Job{TargetType: "list", Targets: []string{"m1", "ghost"}}
+		publish := func(id model.LaunchID) map[string]string {
 			unknown, _ := errors.AsType[unknownMinionsError](
-				m.Publish(t.Context(), &saltpeter.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
+				m.Publish(t.Context(), &model.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
 			return unknown.Unknown()
 		}
 		if unknown := publish(7); len(unknown) != 1 ||

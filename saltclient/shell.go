@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job that runs without the wrapper is executed by Salt's function cmd.run_all, in the job's shell: /bin/sh, cmd,
@@ -25,13 +25,13 @@ const windowsHint = "this machine runs Windows: set shell to cmd, powershell or 
 // with [shellCommandLine].
 func shellKwargs(shell string) map[string]any {
 	switch shell {
-	case saltpeter.ShellCmd:
+	case model.ShellCmd:
 		return map[string]any{"shell": "cmd", "python_shell": true}
-	case saltpeter.ShellPowerShell:
+	case model.ShellPowerShell:
 		// Salt builds PowerShell's arguments itself. With python_shell, cmd.exe would interpret them first, and the
 		// timeout would kill only cmd.exe.
 		return map[string]any{"shell": "powershell", "python_shell": false}
-	case saltpeter.ShellPwsh:
+	case model.ShellPwsh:
 		// Outside Windows, Salt accepts a shell only by its full path, which we don't know. So pwsh is started as an
 		// ordinary program from PATH.
 		return map[string]any{"python_shell": false}
@@ -43,9 +43,9 @@ func shellKwargs(shell string) map[string]any {
 // shellCommandLine returns the command line that makes Salt's cmd.run_all run script in the given shell.
 func shellCommandLine(shell, script string) string {
 	switch shell {
-	case saltpeter.ShellCmd:
+	case model.ShellCmd:
 		return strings.TrimSpace(script) // a YAML block ends with a line break
-	case saltpeter.ShellPwsh:
+	case model.ShellPwsh:
 		// Salt splits this line into words, by rules that vary with its version and the operating system. An encoded
 		// script needs no quoting under any of them.
 		return pwshCommandPrefix + encodePowerShellScript(script)
@@ -67,10 +67,10 @@ func encodePowerShellScript(script string) string {
 // match the target". A minion runs it instead of the job's command if its grains or pillar don't match.
 func targetMismatchCommandLine(shell, reason string) string {
 	switch shell {
-	case saltpeter.ShellCmd:
+	case model.ShellCmd:
 		// In cmd, a semicolon doesn't separate commands, and echo prints quotes.
 		return fmt.Sprintf("echo %s& exit %d", reason, unmatchedCode)
-	case saltpeter.ShellPowerShell, saltpeter.ShellPwsh:
+	case model.ShellPowerShell, model.ShellPwsh:
 		return shellCommandLine(shell, fmt.Sprintf("Write-Output '%s'; exit %d", reason, unmatchedCode))
 	default:
 		return declineScript(reason)

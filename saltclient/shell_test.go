@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestShellPublication(t *testing.T) {
@@ -15,12 +15,12 @@ func TestShellPublication(t *testing.T) {
 		wantPythonShell             bool
 	}{
 		{"", "ls\n", "ls\n", "/bin/sh", true},
-		{saltpeter.ShellCmd, "dir \"C:\\a b\" | sort\n", `dir "C:\a b" | sort`, "cmd", true},
-		{saltpeter.ShellPowerShell, `"100%" | Out-Host`, `"100%" | Out-Host`, "powershell", false},
-		{saltpeter.ShellPwsh, "'é😀'", pwshCommandPrefix + "JwDpAD3YAN4nAA==", nil, false},
+		{model.ShellCmd, "dir \"C:\\a b\" | sort\n", `dir "C:\a b" | sort`, "cmd", true},
+		{model.ShellPowerShell, `"100%" | Out-Host`, `"100%" | Out-Host`, "powershell", false},
+		{model.ShellPwsh, "'é😀'", pwshCommandPrefix + "JwDpAD3YAN4nAA==", nil, false},
 	} {
-		job := &saltpeter.Job{Shell: c.shell, Command: c.command, TargetType: "glob", Targets: []string{"*"}}
-		got := wrapperlessPublication(&saltpeter.Launch{}, job, time.Time{}).Kwargs
+		job := &model.Job{Shell: c.shell, Command: c.command, TargetType: "glob", Targets: []string{"*"}}
+		got := wrapperlessPublication(&model.Launch{}, job, time.Time{}).Kwargs
 		if got["cmd"] != c.wantCommand || got["shell"] != c.wantShell || got["python_shell"] != c.wantPythonShell {
 			t.Errorf("%q: kwargs = %v, want cmd %q, shell %v and python_shell %v",
 				c.shell, got, c.wantCommand, c.wantShell, c.wantPythonShell)
@@ -32,12 +32,12 @@ func TestShellPublication(t *testing.T) {
 func TestUnmatchedScriptUsesJobShell(t *testing.T) {
 	powerShellScript := "Write-Output '" + unmatchedText + "'; exit 125"
 	for shell, want := range map[string]string{
-		saltpeter.ShellCmd:        "echo " + unmatchedText + "& exit 125",
-		saltpeter.ShellPowerShell: powerShellScript,
-		saltpeter.ShellPwsh:       pwshCommandPrefix + encodePowerShellScript(powerShellScript),
+		model.ShellCmd:        "echo " + unmatchedText + "& exit 125",
+		model.ShellPowerShell: powerShellScript,
+		model.ShellPwsh:       pwshCommandPrefix + encodePowerShellScript(powerShellScript),
 	} {
-		job := &saltpeter.Job{Shell: shell, Command: "dir", TargetType: "grain", Targets: []string{"os:Windows"}}
-		got := wrapperlessPublication(&saltpeter.Launch{}, job, time.Time{}).Kwargs["cmd"].(string)
+		job := &model.Job{Shell: shell, Command: "dir", TargetType: "grain", Targets: []string{"os:Windows"}}
+		got := wrapperlessPublication(&model.Launch{}, job, time.Time{}).Kwargs["cmd"].(string)
 		if !strings.HasSuffix(got, "{% else %}"+want+"{% endif %}") {
 			t.Errorf("%s: template = %q, want %q if unmatched", shell, got, want)
 		}
@@ -56,8 +56,8 @@ func TestMissingWindowsShellIsExplained(t *testing.T) {
 		t.Errorf("error of a wrapper launch = %q, want %q", got, windowsHint)
 	}
 	for shell, want := range map[string]string{
-		"":                        windowsHint,
-		saltpeter.ShellPowerShell: "powershell is not in the minion's PATH",
+		"":                    windowsHint,
+		model.ShellPowerShell: "powershell is not in the minion's PATH",
 	} {
 		got := refusal.toWrapperlessResult(shell)
 		if got.Code != 1 || got.Text != want || string(got.Output) != refusal.Refused+"\n"+want {
@@ -74,7 +74,7 @@ func TestShellStartErrorOmitsEnvironment(t *testing.T) {
 		context:                            "can't start pwsh", // cut off by the output limit
 		"ERROR: User 'x' is not available": "ERROR: User 'x' is not available",
 	} {
-		got := Return{Code: 1, Refused: saltError}.toWrapperlessResult(saltpeter.ShellPwsh)
+		got := Return{Code: 1, Refused: saltError}.toWrapperlessResult(model.ShellPwsh)
 		if got.Code != 1 || got.Text != "salt: "+want || string(got.Output) != want {
 			t.Errorf("%q: result = %+v, want a failure that says %q", saltError, got, want)
 		}
@@ -87,7 +87,7 @@ func TestTimeoutMessageOmitsEncodedCommand(t *testing.T) {
 		"['pwsh', '-EncodedCommand', 'cwBsAGUAZQBwAA=='] : " + timedOut: timedOut,
 		"sleep 9 : " + timedOut: "sleep 9 : " + timedOut,
 	} {
-		result := Return{Code: 1, TimedOut: true, Stdout: message}.toWrapperlessResult(saltpeter.ShellPwsh)
+		result := Return{Code: 1, TimedOut: true, Stdout: message}.toWrapperlessResult(model.ShellPwsh)
 		if string(result.Output) != want {
 			t.Errorf("output = %q, want %q", result.Output, want)
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A publish can succeed although some machines will never start a wrapper: no master has accepted their keys, or their

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -37,16 +37,16 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	starter := saltclient.PublicationBuilder{
 		Cluster:  "c",
 		Module:   module,
-		Identity: func() string { return saltpeter.IdentityToken },
-		URLs:     func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
-		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
+		Identity: func() string { return model.IdentityToken },
+		URLs:     func(*model.Job) []string { return []string{"wss://h:1"} },
+		Secrets:  func(model.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	m := saltclient.NewMasters(saltclient.Options{
 		Masters:     func() []saltclient.Master { return []saltclient.Master{one, two} },
 		Publication: starter.Publication,
 		Logger:      slog.New(slog.DiscardHandler),
 	})
-	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"role:db"}, WrapperPath: "/w", Command: "true"}
+	job := &model.Job{TargetType: "grain", Targets: []string{"role:db"}, WrapperPath: "/w", Command: "true"}
 	found, err := m.Resolve(t.Context(), *job, nil, false)
 	if err != nil || len(found) != matched+1 {
 		t.Fatalf("Resolve found %d, %v, want the matching minions plus the uncached one", len(found), err)
@@ -57,17 +57,17 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		job := *job
 		job.NumberOfTargets = wanted
 		found, err := m.Resolve(t.Context(), job, nil, true)
-		down := slices.DeleteFunc(found, func(r saltpeter.ResolvedMachine) bool { return r.Up })
+		down := slices.DeleteFunc(found, func(r model.ResolvedMachine) bool { return r.Up })
 		if err != nil || len(down) != matched+1-wantUp {
 			t.Errorf("NumberOfTargets %d: down = %v, err = %v, want web down only if a number is set",
 				wanted, down, err)
 		}
 	}
-	launch := &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now()), AllMatched: true}
+	launch := &model.Launch{ID: model.LaunchIDAt(time.Now()), AllMatched: true}
 	for _, f := range found {
 		launch.Machines = append(launch.Machines, f.Machine)
 	}
-	assertExecutions := func(id saltpeter.LaunchID) {
+	assertExecutions := func(id model.LaunchID) {
 		t.Helper()
 		if got := fleet.Executions(id); len(got) != matched || got["web"] > 0 {
 			t.Errorf("%d minions executed the job, web %d times, want only the matching ones", len(got), got["web"])
@@ -85,7 +85,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		t.Errorf("failures = %+v, want only web, reported as unmatched", failures)
 	}
 	fleet.Restart("web")
-	retry := &saltpeter.Launch{ID: launch.ID, Machines: []string{"web"}}
+	retry := &model.Launch{ID: launch.ID, Machines: []string{"web"}}
 	if err := m.Publish(t.Context(), retry, job, time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	}
 	assertExecutions(launch.ID)
 	returned, err := m.Returned(t.Context(), launch, job)
-	i := slices.IndexFunc(returned, func(r saltpeter.WrapperlessResult) bool { return r.Machine == "web" })
+	i := slices.IndexFunc(returned, func(r model.WrapperlessResult) bool { return r.Machine == "web" })
 	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
 		t.Errorf("web is at index %d of %d results, err = %v, want it declined as unmatched", i, len(returned), err)
 	}

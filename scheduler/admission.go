@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A standby wrapper has its place in the window before it asks to start (see launch_queue.go). A wrapper that Salt has
@@ -23,7 +23,7 @@ const (
 
 // Admit waits for the turn of a wrapper that asks to start. The caller must call done once it has decided the request.
 // If done is nil, the wrapper must instead ask again after the returned delay.
-func (s *Scheduler) Admit(ctx context.Context, req *saltpeter.GrantRequest) (done func(), askAgainAfter time.Duration) {
+func (s *Scheduler) Admit(ctx context.Context, req *model.GrantRequest) (done func(), askAgainAfter time.Duration) {
 	l, ref := s.current.Load(), req.Ref
 	if (l == nil && req.HasReloaded) || (l != nil && l.needsRulingBeforeGrant(req)) {
 		return nil, rulingPollInterval
@@ -88,7 +88,7 @@ func (l *leaderTermState) newTicket(runNum uint64, machines int) *queueTicket {
 }
 
 // useAssignedPlace reports whether the target has a place. If so, the place now belongs to its request.
-func (q *launchQueue) useAssignedPlace(ref saltpeter.TargetRef) bool {
+func (q *launchQueue) useAssignedPlace(ref model.TargetRef) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.sent[ref] {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 // This file decides what a backlog means for a job's next starts, and reports it.
@@ -91,7 +91,7 @@ func (q *launchQueue) recordLostStart(job string) {
 
 // markBackloggedClaims notes in each claim whether earlier runs of its job wait in the backlog. Only allow_overlap
 // would let such runs pile up, so those claims become skips.
-func (l *leaderTermState) markBackloggedClaims(view View, claims []saltpeter.Claim) {
+func (l *leaderTermState) markBackloggedClaims(view View, claims []model.Claim) {
 	if !view.RecordsBacklog() {
 		return
 	}
@@ -115,19 +115,19 @@ func (l *leaderTermState) markBackloggedClaims(view View, claims []saltpeter.Cla
 		if !ok || !job.AllowOverlap {
 			claim.DelayedRun = share.OldestRun
 		} else if wait >= maxOverlappingWait {
-			claim.Skip = saltpeter.SkipOverload
+			claim.Skip = model.SkipOverload
 		}
 	}
 }
 
 // recordLostStarts remembers the claims that the backlog has kept from all or some of their machines.
-func (l *leaderTermState) recordLostStarts(view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
+func (l *leaderTermState) recordLostStarts(view View, claims []model.Claim, results []model.ClaimResult) {
 	for i := range claims {
-		isLost := results[i].Skip == saltpeter.SkipOverload
+		isLost := results[i].Skip == model.SkipOverload
 		if claims[i].DelayedRun != 0 {
 			job, ok := view.Definition(claims[i].Digest)
-			skipsBusyMachines := results[i].Outcome == saltpeter.ClaimRun && ok && job.Queue != saltpeter.QueueWait
-			isLost = skipsBusyMachines || results[i].Skip == saltpeter.SkipOverlap
+			skipsBusyMachines := results[i].Outcome == model.ClaimRun && ok && job.Queue != model.QueueWait
+			isLost = skipsBusyMachines || results[i].Skip == model.SkipOverlap
 		}
 		if isLost {
 			l.queue.recordLostStart(claims[i].Job)

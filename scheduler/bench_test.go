@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newModelWithJobs returns a model with n jobs, each of which is modified by configure.
-func newModelWithJobs(n int, configure func(*saltpeter.Job)) *model {
+func newModelWithJobs(n int, configure func(*model.Job)) *stateModel {
 	m := newModel(time.Now)
 	m.quiet = true
 	for i := range n {
@@ -25,7 +25,7 @@ func newModelWithJobs(n int, configure func(*saltpeter.Job)) *model {
 // BenchmarkPlan measures planning 10,000 jobs that are due in the same second. This is the delay between the tick and
 // the proposal.
 func BenchmarkPlan(b *testing.B) {
-	m := newModelWithJobs(10_000, func(*saltpeter.Job) {})
+	m := newModelWithJobs(10_000, func(*model.Job) {})
 	p := newTickPlanner()
 	p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	now := timeAfterTick(1_767_225_600, 0)
@@ -39,7 +39,7 @@ func BenchmarkPlan(b *testing.B) {
 
 // BenchmarkPlanIdle measures one wakeup of a planner with 10,000 jobs, none of which is due.
 func BenchmarkPlanIdle(b *testing.B) {
-	m := newModelWithJobs(10_000, func(j *saltpeter.Job) { j.Schedule.Hour = "23" })
+	m := newModelWithJobs(10_000, func(j *model.Job) { j.Schedule.Hour = "23" })
 	p := newTickPlanner()
 	p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
 	now := timeAfterTick(1_767_225_600, 0)
@@ -52,7 +52,7 @@ func BenchmarkPlanIdle(b *testing.B) {
 
 // BenchmarkSync measures syncing 10,000 jobs of which one has changed. The result includes the model's overhead.
 func BenchmarkSync(b *testing.B) {
-	m := newModelWithJobs(10_000, func(*saltpeter.Job) {})
+	m := newModelWithJobs(10_000, func(*model.Job) {})
 	p := newTickPlanner()
 	onBadSchedule := func(job string, err error) { b.Fatal(err) }
 	p.syncJobsFromView(modelView{m}, onBadSchedule)
@@ -66,7 +66,7 @@ func BenchmarkSync(b *testing.B) {
 // compiled only in the first iteration.
 func BenchmarkTakeover(b *testing.B) {
 	n := 0
-	m := newModelWithJobs(10_000, func(j *saltpeter.Job) {
+	m := newModelWithJobs(10_000, func(j *model.Job) {
 		j.Schedule.Sec = fmt.Sprint(n % 60)
 		j.Schedule.Min = fmt.Sprint(n / 60 % 60)
 		j.Schedule.Hour = fmt.Sprint(n / 3600)
@@ -79,7 +79,7 @@ func BenchmarkTakeover(b *testing.B) {
 
 // BenchmarkMissed measures counting an hour of missed ticks for a job that is due every second.
 func BenchmarkMissed(b *testing.B) {
-	m := newModelWithJobs(1, func(j *saltpeter.Job) { j.Schedule.Sec = "*" })
+	m := newModelWithJobs(1, func(j *model.Job) { j.Schedule.Sec = "*" })
 	for b.Loop() {
 		p := newTickPlanner()
 		p.syncJobsFromView(modelView{m}, func(job string, err error) { b.Fatal(err) })
@@ -105,9 +105,9 @@ func BenchmarkContact(b *testing.B) {
 func BenchmarkSweepIdle(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(20_000)
 	m := newModel(time.Now)
-	run := &modelRun{targets: make([]saltpeter.Target, len(refs))}
+	run := &modelRun{targets: make([]model.Target, len(refs))}
 	for i := range run.targets {
-		run.targets[i] = saltpeter.Target{Ref: refs[i], Machine: "m", State: saltpeter.Started}
+		run.targets[i] = model.Target{Ref: refs[i], Machine: "m", State: model.Started}
 	}
 	m.runs[1] = run
 	now := time.Duration(0)
@@ -128,12 +128,12 @@ func BenchmarkStillRunning(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(10_000)
 	direct := &wrapperlessLaunch{
 		leader: &leaderTermState{clock: newActiveTimeClock(), silence: tracker},
-		launch: &saltpeter.Launch{Run: 1, Machines: machineNames(len(refs))},
+		launch: &model.Launch{Run: 1, Machines: machineNames(len(refs))},
 	}
-	unfinished := make([]saltpeter.Target, len(refs))
+	unfinished := make([]model.Target, len(refs))
 	for i, ref := range refs {
 		direct.launch.Targets = append(direct.launch.Targets, ref.Target)
-		unfinished[i] = saltpeter.Target{Ref: ref, Machine: direct.launch.Machines[i], State: saltpeter.Granted}
+		unfinished[i] = model.Target{Ref: ref, Machine: direct.launch.Machines[i], State: model.Granted}
 	}
 	for b.Loop() {
 		direct.recordMachinesAlive(direct.launch.Machines)
@@ -143,11 +143,11 @@ func BenchmarkStillRunning(b *testing.B) {
 	}
 }
 
-func newTrackerWithTargets(n int) (*silenceTracker, []saltpeter.TargetRef) {
+func newTrackerWithTargets(n int) (*silenceTracker, []model.TargetRef) {
 	tracker := newSilenceTracker()
-	targets, refs := make([]uint32, n), make([]saltpeter.TargetRef, n)
+	targets, refs := make([]uint32, n), make([]model.TargetRef, n)
 	for i := range targets {
-		targets[i], refs[i] = uint32(i), saltpeter.TargetRef{Run: 1, Target: uint32(i)}
+		targets[i], refs[i] = uint32(i), model.TargetRef{Run: 1, Target: uint32(i)}
 	}
 	batch := &watchedLaunchBatch{launch: 1}
 	tracker.watchTargets(batch, 1, targets, machineNames(n), 0)
@@ -173,9 +173,9 @@ func newGrantedRunDriver(t testing.TB, n int) (r *runController, lookups *int) {
 	m.putJob(newTestJob("j"), time.Now().Unix())
 	num := m.createRun(m.jobs["j"], 0, "manual")
 	state := memoryState{m, 1}
-	found := make([]saltpeter.ResolvedMachine, n)
+	found := make([]model.ResolvedMachine, n)
 	for i, name := range machineNames(n) {
-		found[i] = saltpeter.ResolvedMachine{Machine: name, Up: true}
+		found[i] = model.ResolvedMachine{Machine: name, Up: true}
 	}
 	if err := state.SetTargets(t.Context(), num, found); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func newGrantedRunDriver(t testing.TB, n int) (r *runController, lookups *int) {
 	if _, err := state.LaunchBatch(t.Context(), num, 0); err != nil {
 		t.Fatal(err)
 	}
-	m.setTargetState(num, "*", saltpeter.Granted)
+	m.setTargetState(num, "*", model.Granted)
 	s := New(Options{State: func(uint64) ReplicatedState { return countingState{state, lookups} }})
 	return newRunController(newLeaderTermState(s, 1), num), lookups
 }
@@ -200,7 +200,7 @@ type countingView struct {
 	lookups *int
 }
 
-func (v countingView) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
+func (v countingView) Target(ref model.TargetRef) (model.Target, bool) {
 	*v.lookups++
 	return v.modelView.Target(ref)
 }
@@ -213,7 +213,7 @@ func BenchmarkDrive(b *testing.B) {
 }
 
 func driveTenThousandRuns(b *testing.B) {
-	m := newModelWithJobs(10_000, func(j *saltpeter.Job) { j.Schedule.Year = "2026" })
+	m := newModelWithJobs(10_000, func(j *model.Job) { j.Schedule.Year = "2026" })
 	start := time.Now()
 	m.wall = func() time.Time { return timeAfterTick(1_767_225_660, 0).Add(time.Since(start)) }
 	m.term = 1
@@ -221,16 +221,16 @@ func driveTenThousandRuns(b *testing.B) {
 	var finished atomic.Int64
 	s := New(Options{
 		State:    func(term uint64) ReplicatedState { return memoryState{m, term} },
-		Launcher: func(*saltpeter.Settings) Launcher { return launcher },
+		Launcher: func(*model.Settings) Launcher { return launcher },
 		Clocks:   singleNodeClocks{},
 		Wall:     m.wall,
 	})
 	m.onChange = s.NotifyStateChanged
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
-	launcher.onPublish = func(l *saltpeter.Launch) {
-		s.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
-		for _, state := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.OK} {
+	launcher.onPublish = func(l *model.Launch) {
+		s.WrapperConnected(model.WrapperInfo{Launch: l.ID, Machine: "a"})
+		for _, state := range []model.TargetState{model.Granted, model.Started, model.OK} {
 			m.setTargetState(l.Run, "a", state)
 		}
 		if finished.Add(1) == 10_000 {

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // A job with the catch_up setting makes up for runs that a machine missed because it was down. The replicated state
@@ -105,10 +105,10 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 
 // markUnreachableForCatchUp changes a target's outcome from NotStarted to Unreachable, so that the machine can run the
 // job later. The change applies only if the job has the catch_up setting and the machine's wrapper had connected.
-func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
+func markUnreachableForCatchUp(view View, target *watchedTarget, end *model.TargetEnd) {
 	// Such a wrapper went silent before it got permission to start. Its machine was probably switched off during the
 	// start delay (splay).
-	connectedButNotStarted := end.State == saltpeter.NotStarted && target.wrapperSeen
+	connectedButNotStarted := end.State == model.NotStarted && target.wrapperSeen
 	if !connectedButNotStarted {
 		return
 	}
@@ -116,7 +116,7 @@ func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.
 	run, _ := view.Run(target.ref.Run) // the caller has already found the run in view
 	job, ok := view.Definition(run.Digest)
 	if ok && job.CatchUp > 0 {
-		end.State = saltpeter.Unreachable
+		end.State = model.Unreachable
 		end.Text = "sp_wrapper on " + target.machine.name + " reported, but went silent before it started the command"
 	}
 }

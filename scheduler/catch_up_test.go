@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // logLinesWith returns the lines of the model's log that contain text.
@@ -86,8 +86,8 @@ func TestWrapperThatGoesSilentBeforeItsGrantIsUnreachableWithCatchUp(t *testing.
 			j := newTestJob("j")
 			j.CatchUp = catchUp
 			h.model.putJob(j, time.Now().Unix())
-			h.launcher.onPublish = func(l *saltpeter.Launch) {
-				h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
+			h.launcher.onPublish = func(l *model.Launch) {
+				h.sched.WrapperConnected(model.WrapperInfo{Launch: l.ID, Machine: "a"})
 			}
 			h.lead()
 			time.Sleep(3 * time.Minute)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -18,7 +18,7 @@ type departedMachinesError interface {
 // findDepartedMachines returns the failed machines that a job no longer matches, for a run on named machines. matched
 // holds those named machines that it does match.
 func (r *runController) findDepartedMachines(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+	ctx context.Context, run *model.Run, job *model.Job, matched []model.ResolvedMachine,
 ) []string {
 	recorder, ok := r.leader.state.(optional.DepartureRecorder)
 	if !ok || len(run.Machines) == 0 {
@@ -38,7 +38,7 @@ func (r *runController) findDepartedMachines(
 	return withoutMatched(failed, all)
 }
 
-func withoutMatched(names []string, matched []saltpeter.ResolvedMachine) []string {
+func withoutMatched(names []string, matched []model.ResolvedMachine) []string {
 	isMatched := make(map[string]bool, len(matched))
 	for _, m := range matched {
 		isMatched[m.Machine] = true

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Salt's copies of a machine's data may disagree about a job's targets. A machine for which they might is a suspect. It
@@ -29,12 +29,12 @@ const (
 // suspectGroup is a part of a launch that awaits its rulings.
 type suspectGroup struct {
 	publisher *launchPublisher
-	part      *saltpeter.Launch
+	part      *model.Launch
 	cause     optional.Suspicion
 }
 
 // disputeSettlerFor returns nil if the job can have no disputes.
-func (l *leaderTermState) disputeSettlerFor(job *saltpeter.Job) optional.DisputeSettler {
+func (l *leaderTermState) disputeSettlerFor(job *model.Job) optional.DisputeSettler {
 	settler, ok := abilityOf[optional.DisputeSettler](l.launcherFor(l.state.View().Settings()))
 	if !ok || !settler.TargetsMinionData(job) {
 		return nil
@@ -44,7 +44,7 @@ func (l *leaderTermState) disputeSettlerFor(job *saltpeter.Job) optional.Dispute
 
 // settleAhead finds the suspects of a task's jobs, and gets their rulings before the jobs are due.
 func (p *targetPrefetcher) settleAhead(
-	ctx context.Context, settler optional.DisputeSettler, task targetPrefetchTask, job *saltpeter.Job,
+	ctx context.Context, settler optional.DisputeSettler, task targetPrefetchTask, job *model.Job,
 ) {
 	if settler.SearchForHolders(ctx, job) {
 		task.queuedAt = time.Now()
@@ -55,8 +55,8 @@ func (p *targetPrefetcher) settleAhead(
 
 // resolveUnprepared asks the launcher for the machines of a run that has no prefetched list.
 func (l *leaderTermState) resolveUnprepared(
-	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, settings *model.Settings, job *model.Job, subset []string, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	if settler := l.disputeSettlerFor(job); settler != nil {
 		settler.SearchForHolders(ctx, job)
 	}
@@ -65,8 +65,8 @@ func (l *leaderTermState) resolveUnprepared(
 
 // findSuspectsOfInheritedRun matches the job if the run has machines to launch, because only a match shows this leader
 // the suspects. It reports whether it has done so.
-func (r *runController) findSuspectsOfInheritedRun(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) bool {
-	if run.Counts[saltpeter.Waiting]+run.Counts[saltpeter.Launched] == 0 || r.leader.disputeSettlerFor(job) == nil {
+func (r *runController) findSuspectsOfInheritedRun(ctx context.Context, run *model.Run, job *model.Job) bool {
+	if run.Counts[model.Waiting]+run.Counts[model.Launched] == 0 || r.leader.disputeSettlerFor(job) == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, minResolveTimeout)
@@ -77,7 +77,7 @@ func (r *runController) findSuspectsOfInheritedRun(ctx context.Context, run *sal
 	return true
 }
 
-func (l *leaderTermState) findSuspects(job *saltpeter.Job, machines []string) []string {
+func (l *leaderTermState) findSuspects(job *model.Job, machines []string) []string {
 	if settler := l.disputeSettlerFor(job); settler != nil {
 		return settler.FindSuspects(job, machines)
 	}
@@ -96,7 +96,7 @@ func (s *Scheduler) HasHadSuspect(run uint64) bool {
 
 // awaitRulings returns the rulings on the suspects among the machines.
 func (r *runController) awaitRulings(
-	ctx context.Context, job *saltpeter.Job, machines []string,
+	ctx context.Context, job *model.Job, machines []string,
 ) map[string]optional.Ruling {
 	settler := r.leader.disputeSettlerFor(job)
 	suspects := r.leader.findSuspects(job, machines)
@@ -117,18 +117,18 @@ func (r *runController) awaitRulings(
 
 // hasSoleMachineLeft waits for the ruling if a run's only machine is a suspect. Its successor may match by then.
 func (r *runController) hasSoleMachineLeft(
-	ctx context.Context, job *saltpeter.Job, machines []saltpeter.ResolvedMachine,
+	ctx context.Context, job *model.Job, machines []model.ResolvedMachine,
 ) bool {
 	names := namesOfMatched(machines)
-	return len(names) == 1 && r.awaitRulings(ctx, job, names)[names[0]].State == saltpeter.Unmatched
+	return len(names) == 1 && r.awaitRulings(ctx, job, names)[names[0]].State == model.Unmatched
 }
 
 // settleCandidates is for a run that picks its machines or has batches, in which a suspect would take another
 // machine's place. It removes the machines that have left. Disputed ones count as up if the run needs them, so that
 // their launch reports the dispute.
 func (r *runController) settleCandidates(
-	ctx context.Context, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, picksMachines bool,
-) []saltpeter.ResolvedMachine {
+	ctx context.Context, job *model.Job, machines []model.ResolvedMachine, picksMachines bool,
+) []model.ResolvedMachine {
 	var upNames, downNames []string
 	for _, m := range machines {
 		if m.Up {
@@ -143,13 +143,13 @@ func (r *runController) settleCandidates(
 	}
 	rulings := r.awaitRulings(ctx, job, append(upNames, downNames...))
 
-	var kept, disputed []saltpeter.ResolvedMachine
+	var kept, disputed []model.ResolvedMachine
 	up := 0
 	for _, m := range machines {
 		switch ruling, isSuspect := rulings[m.Machine]; {
-		case ruling.State == saltpeter.Unmatched:
-		case ruling.State == saltpeter.NotStarted:
-			disputed = append(disputed, saltpeter.ResolvedMachine{Machine: m.Machine, Up: true})
+		case ruling.State == model.Unmatched:
+		case ruling.State == model.NotStarted:
+			disputed = append(disputed, model.ResolvedMachine{Machine: m.Machine, Up: true})
 		default:
 			m.Up = m.Up || (isSuspect && !ruling.IsSilent)
 			kept = append(kept, m)
@@ -198,7 +198,7 @@ func (p *launchPublisher) holdForRulingLocked(targets []*watchedTarget, cause op
 
 // needsRulingBeforeGrant reports whether a wrapper must wait. Its machine is checked once more if the minion has
 // reloaded its data, or was only too slow for the last question.
-func (l *leaderTermState) needsRulingBeforeGrant(req *saltpeter.GrantRequest) bool {
+func (l *leaderTermState) needsRulingBeforeGrant(req *model.GrantRequest) bool {
 	l.silence.mu.Lock()
 	defer l.silence.mu.Unlock()
 	target := l.silence.targets[req.Ref]
@@ -230,7 +230,7 @@ func (p *launchPublisher) watchForDeclines(ctx context.Context) {
 			}
 		})
 		if len(machines) > 0 {
-			leader.fetchRefusals(ctx, map[saltpeter.LaunchID][]string{p.launch.ID: machines})
+			leader.fetchRefusals(ctx, map[model.LaunchID][]string{p.launch.ID: machines})
 		}
 	}
 }
@@ -253,7 +253,7 @@ func (l *leaderTermState) settleSuspects(ctx context.Context) {
 // applyRuling ends the machine's target, or its wait. In the second case, it returns the machine's part of the launch.
 func (p *launchPublisher) applyRuling(
 	machine string, ruling optional.Ruling, cause optional.Suspicion,
-) *saltpeter.Launch {
+) *model.Launch {
 	tracker, now := p.controller.leader.silence, p.controller.leader.clock.now()
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
@@ -271,10 +271,10 @@ func (p *launchPublisher) applyRuling(
 	if cause == optional.Declined {
 		target.declines++
 	}
-	if target.declines > maxDeclines && ruling.State == saltpeter.Launched {
+	if target.declines > maxDeclines && ruling.State == model.Launched {
 		ruling = declinedInError(machine)
 	}
-	if ruling.State != saltpeter.Launched {
+	if ruling.State != model.Launched {
 		tracker.failTargetLocked(key, ruling.State, ruling.Text, now)
 		return nil
 	}
@@ -294,5 +294,5 @@ func (p *launchPublisher) applyRuling(
 // declinedInError is the ruling on a machine that matches, but can't get its launch again.
 func declinedInError(machine string) optional.Ruling {
 	text := machine + " declined because of its old grains or pillar, but matches now: start the job there again"
-	return optional.Ruling{State: saltpeter.NotStarted, Text: text}
+	return optional.Ruling{State: model.NotStarted, Text: text}
 }

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 func truncatedErrorText(err error) string { return plain.Truncate(err.Error(), maxLauncherErrorBytes) }
 
 // noMachinesMatchedMessage returns the explanation for a run whose job matched no machines.
-func noMachinesMatchedMessage(run *saltpeter.Run, job *saltpeter.Job) string {
+func noMachinesMatchedMessage(run *model.Run, job *model.Job) string {
 	expression := plain.Truncate(strings.Join(job.Targets, ","), maxQuotedExpressionBytes)
 	if len(run.Machines) > 0 {
 		requested := plain.Truncate(strings.Join(run.Machines, ","), maxQuotedExpressionBytes)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -22,7 +22,7 @@ type fakeLauncher struct {
 	summonDelay   atomic.Int64 // how long Summon takes, in nanoseconds
 	redefinitions atomic.Int32 // of the nodegroups in all targets
 
-	model        *model
+	model        *stateModel
 	mu           sync.Mutex
 	machines     []string
 	down         map[string]bool
@@ -32,17 +32,17 @@ type fakeLauncher struct {
 	confirmFault string
 	uncertain    bool // whether a successful Publish may have started nothing
 	calls        int  // number of calls so far
-	onPublish    func(*saltpeter.Launch)
+	onPublish    func(*model.Launch)
 
-	returned map[saltpeter.LaunchID][]saltpeter.WrapperlessResult
+	returned map[model.LaunchID][]model.WrapperlessResult
 	running  map[string]bool   // machines that report that the command is running
 	refusals map[string]string // each machine's reason for not starting a wrapper
 }
 
 // Refused implements LaunchErrorSource.
 func (f *fakeLauncher) Refused(
-	_ context.Context, id saltpeter.LaunchID, machines []string,
-) (refusals []saltpeter.WrapperlessResult) {
+	_ context.Context, id model.LaunchID, machines []string,
+) (refusals []model.WrapperlessResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refusals != nil {
@@ -50,7 +50,7 @@ func (f *fakeLauncher) Refused(
 	}
 	for _, name := range machines {
 		if text := f.refusals[name]; text != "" {
-			refusals = append(refusals, saltpeter.WrapperlessResult{
+			refusals = append(refusals, model.WrapperlessResult{
 				Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data"),
 			})
 		}
@@ -61,7 +61,7 @@ func (f *fakeLauncher) Refused(
 // Execute fails if publishFault is set. A fault that starts with "unreached" means that the machines were certainly not
 // reached. With any other fault, the outcome is unknown.
 func (f *fakeLauncher) Execute(
-	ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, until time.Time,
+	ctx context.Context, launch *model.Launch, _ *model.Job, until time.Time,
 ) ([]string, error) {
 	err := f.injectFault(ctx, &f.publishFault)
 	switch {
@@ -79,15 +79,15 @@ func (f *fakeLauncher) Execute(
 }
 
 func (f *fakeLauncher) Returned(
-	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job,
-) ([]saltpeter.WrapperlessResult, error) {
+	_ context.Context, launch *model.Launch, _ *model.Job,
+) ([]model.WrapperlessResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.returned[launch.ID]), nil
 }
 
 func (f *fakeLauncher) Running(
-	ctx context.Context, _ *saltpeter.Launch, machines []string,
+	ctx context.Context, _ *model.Launch, machines []string,
 ) (running []string, err error) {
 	if err := f.injectFault(ctx, &f.pingFault); err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (f *fakeLauncher) Running(
 	return running, nil
 }
 
-func (f *fakeLauncher) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
+func (f *fakeLauncher) Stop(ctx context.Context, launch *model.Launch, machines []string, hard bool) error {
 	if err := f.injectFault(ctx, &f.pingFault); err != nil {
 		return err
 	}
@@ -126,21 +126,21 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 		return fmt.Errorf("%w: %w", errHung, ctx.Err())
 	default:
 		if text, invalid := strings.CutPrefix(mode, "refused "); invalid {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "%s", text)
+			return model.Errorf(model.CodeInvalid, "%s", text)
 		}
 		return errors.New(mode)
 	}
 }
 
-func (f *fakeLauncher) Members(job *saltpeter.Job) optional.Members {
+func (f *fakeLauncher) Members(job *model.Job) optional.Members {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return optional.Members{Current: f.members[job.Name]}
 }
 
 func (f *fakeLauncher) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) (matched []saltpeter.ResolvedMachine, err error) {
+	ctx context.Context, job model.Job, subset []string, needUp bool,
+) (matched []model.ResolvedMachine, err error) {
 	if err := f.injectFault(ctx, &f.resolveFault); err != nil {
 		f.model.logf("resolve %s: error", job.Name)
 		return nil, err
@@ -149,14 +149,14 @@ func (f *fakeLauncher) Resolve(
 	defer f.mu.Unlock()
 	for _, name := range slices.Concat(f.machines, f.members[job.Name]) {
 		if len(subset) == 0 || slices.Contains(subset, name) {
-			matched = append(matched, saltpeter.ResolvedMachine{Machine: name, Up: needUp && !f.down[name]})
+			matched = append(matched, model.ResolvedMachine{Machine: name, Up: needUp && !f.down[name]})
 		}
 	}
 	return matched, nil
 }
 
 func (f *fakeLauncher) Publish(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration,
 ) error {
 	names := strings.Join(launch.Machines, " ")
 	if job.Batch.Size > 0 || job.NumberOfTargets > 0 || len(launch.Machines) > 5 {
@@ -170,7 +170,7 @@ func (f *fakeLauncher) Publish(
 		if len(launch.Machines) == 1 { // no machine was reached
 			return errors.New(reason)
 		}
-		return saltpeter.UnreachedError{name: reason}
+		return model.UnreachedError{name: reason}
 	}
 	if err != nil {
 		f.model.logf("publish %d to %s: error", launch.ID, names)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // inbox is an unbounded queue with a single consumer. Adding items never blocks.

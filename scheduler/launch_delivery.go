@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A launch is a request to start a wrapper on each machine of a batch, and a publisher is the goroutine that sends it.
@@ -19,11 +19,11 @@ import (
 // If the attempt covered only part of the batch, publishedPart lists those machines. A nil publishedPart means the
 // whole batch.
 func (t *silenceTracker) recordPublishAttempt(
-	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
+	batch *watchedLaunchBatch, publishedPart *model.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
 	// An UnreachedError maps each machine that the attempt missed to the reason. Any other error applies to all
 	// machines.
-	unreached, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
+	unreached, isPartialFailure := errors.AsType[model.UnreachedError](err)
 	allFailed := err != nil && !isPartialFailure
 
 	record := func(target *watchedTarget) {
@@ -66,10 +66,10 @@ func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublis
 
 // uncontactedTargetsByPublisher finds the targets on the given machines whose wrappers have not connected yet. It
 // returns a part of each publisher's launch.
-func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher]*saltpeter.Launch {
+func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher]*model.Launch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	found := make(map[*launchPublisher]*saltpeter.Launch)
+	found := make(map[*launchPublisher]*model.Launch)
 	for _, target := range t.targetsOnMachinesLocked(machines) {
 		publisher := target.batch.publisher
 		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen && target.wait != awaitsStandbyTurn
@@ -85,11 +85,11 @@ func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*l
 }
 
 // eachTarget calls visit for each watched target of a launch, while it holds t.mu.
-func (t *silenceTracker) eachTarget(launch *saltpeter.Launch, visit func(*watchedTarget)) {
+func (t *silenceTracker) eachTarget(launch *model.Launch, visit func(*watchedTarget)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, index := range launch.Targets {
-		if target := t.targets[saltpeter.TargetRef{Run: launch.Run, Target: index}]; target != nil {
+		if target := t.targets[model.TargetRef{Run: launch.Run, Target: index}]; target != nil {
 			visit(target)
 		}
 	}
@@ -97,7 +97,7 @@ func (t *silenceTracker) eachTarget(launch *saltpeter.Launch, visit func(*watche
 
 // targetsNeedingNoWrapper returns the indexes of the launch's targets whose wrapper has contacted the cluster, or that
 // await a ruling.
-func (t *silenceTracker) targetsNeedingNoWrapper(launch *saltpeter.Launch) map[uint32]bool {
+func (t *silenceTracker) targetsNeedingNoWrapper(launch *model.Launch) map[uint32]bool {
 	found := make(map[uint32]bool)
 	t.eachTarget(launch, func(target *watchedTarget) {
 		if target.wrapperSeen || target.wait == awaitsRuling {
@@ -110,8 +110,8 @@ func (t *silenceTracker) targetsNeedingNoWrapper(launch *saltpeter.Launch) map[u
 // moveTargets changes what the selected targets of a launch, which may be nil, wait for. It returns them, or nil. The
 // tracker's lock is held during isSelected.
 func (p *launchPublisher) moveTargets(
-	launch *saltpeter.Launch, to launchWait, isSelected func(*watchedTarget) bool,
-) *saltpeter.Launch {
+	launch *model.Launch, to launchWait, isSelected func(*watchedTarget) bool,
+) *model.Launch {
 	if launch == nil {
 		return nil
 	}
@@ -131,17 +131,17 @@ func (p *launchPublisher) moveTargets(
 }
 
 // endWait ends one kind of wait for the targets of a launch.
-func (p *launchPublisher) endWait(launch *saltpeter.Launch, wait launchWait) {
+func (p *launchPublisher) endWait(launch *model.Launch, wait launchWait) {
 	p.moveTargets(launch, notWaiting, func(t *watchedTarget) bool { return t.wait == wait })
 }
 
-func (t *silenceTracker) longestQueueTime(launch *saltpeter.Launch) (longest time.Duration) {
+func (t *silenceTracker) longestQueueTime(launch *model.Launch) (longest time.Duration) {
 	t.eachTarget(launch, func(target *watchedTarget) { longest = max(longest, target.queueTime) })
 	return longest
 }
 
 // recordFirstRequest returns when the target's wrapper first had to queue with a request to start.
-func (t *silenceTracker) recordFirstRequest(ref saltpeter.TargetRef, now time.Duration) time.Duration {
+func (t *silenceTracker) recordFirstRequest(ref model.TargetRef, now time.Duration) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	target := t.targets[ref]

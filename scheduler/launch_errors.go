@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -19,7 +19,7 @@ func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets f
 	l.fetchRefusals(ctx, l.silence.onlineMachinesWithoutWrapper(selectTargets))
 }
 
-func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch map[saltpeter.LaunchID][]string) {
+func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch map[model.LaunchID][]string) {
 	settings := l.state.View().Settings()
 	source, ok := abilityOf[LaunchErrorSource](l.launcherFor(settings))
 	if !ok {
@@ -45,10 +45,10 @@ func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch ma
 // connecting wrapper needs that lock.
 func (t *silenceTracker) onlineMachinesWithoutWrapper(
 	selectTargets func() []*watchedTarget,
-) map[saltpeter.LaunchID][]string {
+) map[model.LaunchID][]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	machinesByLaunch := make(map[saltpeter.LaunchID][]string)
+	machinesByLaunch := make(map[model.LaunchID][]string)
 	for _, target := range selectTargets() {
 		batch := target.batch
 		ping := &target.machine.ping
@@ -67,7 +67,7 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 
 // recordLaunchRefusals records why some machines refused to start a wrapper for the given launch.
 func (t *silenceTracker) recordLaunchRefusals(
-	launch saltpeter.LaunchID, refusals []saltpeter.WrapperlessResult, now time.Duration,
+	launch model.LaunchID, refusals []model.WrapperlessResult, now time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,9 +76,9 @@ func (t *silenceTracker) recordLaunchRefusals(
 		key := launchMachineKey{launch, refusals[i].Machine}
 		switch target := t.byLaunch[key]; {
 		case !refusals[i].Unmatched:
-			t.failTargetLocked(key, saltpeter.NotStarted, refusals[i].Text, now)
+			t.failTargetLocked(key, model.NotStarted, refusals[i].Text, now)
 		case target == nil || target.batch.publisher == nil || target.batch.publisher.settler == nil:
-			t.failTargetLocked(key, saltpeter.Unmatched, refusals[i].Text, now)
+			t.failTargetLocked(key, model.Unmatched, refusals[i].Text, now)
 		case !target.wrapperSeen:
 			declined = append(declined, target)
 		}
@@ -91,7 +91,7 @@ func (t *silenceTracker) recordLaunchRefusals(
 // recordLaunchFailures records that a launch failed on some machines, and why. It does not end the affected targets
 // itself. The tracker's next check ends them with the given outcome.
 func (t *silenceTracker) recordLaunchFailures(
-	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasonByMachine map[string]string, now time.Duration,
+	launch model.LaunchID, outcome model.TargetState, reasonByMachine map[string]string, now time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,7 +104,7 @@ func (t *silenceTracker) recordLaunchFailures(
 // the method schedules an immediate check, which ends the target with the given outcome and reason. The caller must
 // hold t.mu.
 func (t *silenceTracker) failTargetLocked(
-	key launchMachineKey, outcome saltpeter.TargetState, reason string, now time.Duration,
+	key launchMachineKey, outcome model.TargetState, reason string, now time.Duration,
 ) {
 	target := t.byLaunch[key]
 	if target == nil {

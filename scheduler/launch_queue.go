@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // The leader launches only what it can answer. A connected wrapper needs a place in the window from when it is sent a
@@ -46,7 +46,7 @@ type launchQueue struct {
 	size, used int           // places of the window
 	shrunkAt   time.Duration // when resize last found the nodes busy, or 0
 	// sent holds the targets that have a place, and whose wrappers have not asked to start yet.
-	sent         map[saltpeter.TargetRef]bool
+	sent         map[model.TargetRef]bool
 	answering    int  // requests that have a place
 	hasAnswered  bool // since the last resize
 	heldRequests int  // requests that wait for a place
@@ -105,7 +105,7 @@ func newLaunchQueue(clock *activeTimeClock) *launchQueue {
 		isBusy:      make(chan struct{}, 1),
 		minSize:     minWindowSize,
 		size:        firstWindowSize,
-		sent:        make(map[saltpeter.TargetRef]bool),
+		sent:        make(map[model.TargetRef]bool),
 		jobs:        make(map[string]*queuedJob),
 		resumeAt:    make(map[string]string),
 		lostStartAt: make(map[string]time.Duration),
@@ -222,7 +222,7 @@ func (q *launchQueue) assignPlaces(places int, run uint64, targets []uint32) {
 	q.update(func() {
 		before := len(q.sent)
 		for _, target := range targets {
-			q.sent[saltpeter.TargetRef{Run: run, Target: target}] = true
+			q.sent[model.TargetRef{Run: run, Target: target}] = true
 		}
 		q.used -= places - (len(q.sent) - before)
 	})
@@ -233,7 +233,7 @@ func (q *launchQueue) freePlaces(run uint64, targets []uint32) {
 	q.update(func() {
 		before := len(q.sent)
 		for _, target := range targets {
-			delete(q.sent, saltpeter.TargetRef{Run: run, Target: target})
+			delete(q.sent, model.TargetRef{Run: run, Target: target})
 		}
 		q.used -= before - len(q.sent)
 	})

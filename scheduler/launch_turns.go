@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A launch goes out in parts, as a launchQueue has places for them. This file sends it to standby wrappers, and
@@ -26,8 +26,8 @@ const standbyRenewalInterval = time.Minute
 // takeTurns queues a launch, and calls onTurn for each part that gets places. It returns the machines whose turn has
 // not come before ctx or the job's start_within ended.
 func (p *launchPublisher) takeTurns(
-	ctx context.Context, queue *launchQueue, waiting *saltpeter.Launch, onTurn func(part, rest *saltpeter.Launch),
-) *saltpeter.Launch {
+	ctx context.Context, queue *launchQueue, waiting *model.Launch, onTurn func(part, rest *model.Launch),
+) *model.Launch {
 	leader := p.controller.leader
 	// If the job's last run ended in the queue, begin with the machines that it left out.
 	if i := slices.Index(waiting.Machines, queue.swapResumePoint(waiting.Job, "")); i > 0 {
@@ -62,7 +62,7 @@ func (p *launchPublisher) takeTurns(
 }
 
 // queueForStandbys queues a launch, which may be nil, for its machines' standby wrappers. A goroutine in wg sends it.
-func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGroup, launch *saltpeter.Launch) {
+func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGroup, launch *model.Launch) {
 	leader := p.controller.leader
 	launch = p.moveTargets(launch, awaitsStandbyTurn,
 		func(t *watchedTarget) bool { return t.wait != awaitsStandbyTurn })
@@ -71,7 +71,7 @@ func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGro
 	}
 
 	var renewedAt time.Time
-	onTurn := func(part, rest *saltpeter.Launch) {
+	onTurn := func(part, rest *model.Launch) {
 		p.endWait(part, awaitsStandbyTurn)
 		wg.Go(func() { p.sendPart(ctx, part) })
 		if len(rest.Machines) > 0 && time.Since(renewedAt) >= standbyRenewalInterval {
@@ -88,11 +88,11 @@ func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGro
 }
 
 // endAsTooLate ends the targets whose turn did not come within the job's start_within.
-func (p *launchPublisher) endAsTooLate(part *saltpeter.Launch, reason string) {
-	ends := make([]saltpeter.TargetEnd, len(part.Targets))
+func (p *launchPublisher) endAsTooLate(part *model.Launch, reason string) {
+	ends := make([]model.TargetEnd, len(part.Targets))
 	for i, target := range part.Targets {
-		ends[i] = saltpeter.TargetEnd{
-			Target: target, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: reason,
+		ends[i] = model.TargetEnd{
+			Target: target, From: model.Launched, State: model.NotStarted, Text: reason,
 		}
 	}
 	p.controller.ends.add(ends)
@@ -100,7 +100,7 @@ func (p *launchPublisher) endAsTooLate(part *saltpeter.Launch, reason string) {
 }
 
 // sendPart sends the launch to machines that have just got their places. Those that don't respond go to Salt.
-func (p *launchPublisher) sendPart(ctx context.Context, part *saltpeter.Launch) {
+func (p *launchPublisher) sendPart(ctx context.Context, part *model.Launch) {
 	leader := p.controller.leader
 	places := len(part.Targets)
 	// While they queued, machines may have been killed, or have got another wrapper.
@@ -123,13 +123,13 @@ func (p *launchPublisher) sendPart(ctx context.Context, part *saltpeter.Launch) 
 	}
 }
 
-func emptyPartOf(launch *saltpeter.Launch) *saltpeter.Launch {
+func emptyPartOf(launch *model.Launch) *model.Launch {
 	part := *launch
 	part.Machines, part.Targets = nil, nil
 	return &part
 }
 
-func sliceLaunch(launch *saltpeter.Launch, from, to int) *saltpeter.Launch {
+func sliceLaunch(launch *model.Launch, from, to int) *model.Launch {
 	part := *launch
 	part.Machines = launch.Machines[from:to]
 	part.Targets = launch.Targets[from:to]
@@ -137,7 +137,7 @@ func sliceLaunch(launch *saltpeter.Launch, from, to int) *saltpeter.Launch {
 }
 
 // joinLaunches combines parts of one launch.
-func joinLaunches(parts ...*saltpeter.Launch) *saltpeter.Launch {
+func joinLaunches(parts ...*model.Launch) *model.Launch {
 	joined := emptyPartOf(parts[0])
 	for _, part := range parts {
 		joined.Machines = append(joined.Machines, part.Machines...)

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A launcher, usually Salt, is how the scheduler reaches machines. It starts a wrapper on each machine, and the wrapper
@@ -19,15 +19,15 @@ type Launcher interface {
 	// Resolve returns the machines that the job's target expression matches, which may be none. If subset is not empty,
 	// only machines in subset are returned. An invalid expression causes an error with CodeInvalid.
 	//
-	// If needUp is true, Resolve must also find out which machines are up, and set [saltpeter.ResolvedMachine.Up].
-	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.ResolvedMachine, error)
+	// If needUp is true, Resolve must also find out which machines are up, and set [model.ResolvedMachine.Up].
+	Resolve(ctx context.Context, job model.Job, subset []string, needUp bool) ([]model.ResolvedMachine, error)
 
 	// Publish starts a wrapper on each of the launch's machines, and passes it the launch ID. The window argument is
 	// how long the wrapper has to start the command. Publish may be called again with the same ID and fewer machines.
 	//
-	// It returns a [saltpeter.UnreachedError] if it reached only some machines. It returns a [saltpeter.UnstartedError]
+	// It returns a [model.UnreachedError] if it reached only some machines. It returns a [model.UnstartedError]
 	// if some machines failed permanently.
-	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
+	Publish(ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration) error
 
 	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, the
 	// scheduler calls Publish again for machines that stay silent. Those machines may have been briefly down, or
@@ -58,7 +58,7 @@ type StreamingPinger interface {
 type LaunchErrorSource interface {
 	// Refused reports which of the given machines failed to start a wrapper for this launch. It returns one result per
 	// failed machine, with the reason in the Text field.
-	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.WrapperlessResult
+	Refused(ctx context.Context, launch model.LaunchID, machines []string) []model.WrapperlessResult
 }
 
 // BatchLauncher is implemented by launchers that can combine simultaneous launches into one request.

@@ -15,7 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // No claim is made before its tick or much later, even if the wall clock runs slower or faster than the timers.
@@ -107,8 +107,8 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 
 		// These calls must be harmless while the node is not leading.
 		h.sched.NotifyStateChanged([]uint64{1}, true)
-		h.sched.Contact(saltpeter.TargetRef{Run: 1})
-		h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: 1, Machine: "a"})
+		h.sched.Contact(model.TargetRef{Run: 1})
+		h.sched.WrapperConnected(model.WrapperInfo{Launch: 1, Machine: "a"})
 	})
 }
 
@@ -131,7 +131,7 @@ func TestRejectedProposalsDoNotBlockOtherRuns(t *testing.T) {
 		h.model.mu.Lock()
 		first, second := h.model.runs[1].State, h.model.runs[2].State
 		h.model.mu.Unlock()
-		if rejections < 8 || first != saltpeter.RunClaimed || (second == saltpeter.RunClaimed && rejections < 10) {
+		if rejections < 8 || first != model.RunClaimed || (second == model.RunClaimed && rejections < 10) {
 			t.Errorf("%d rejections, runs %s and %s, want at least 8 and only the first run blocked",
 				rejections, first, second)
 		}
@@ -139,7 +139,7 @@ func TestRejectedProposalsDoNotBlockOtherRuns(t *testing.T) {
 		time.Sleep(120 * time.Second)
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
-		if h.model.runs[1].State == saltpeter.RunClaimed || h.model.runs[2].State == saltpeter.RunClaimed {
+		if h.model.runs[1].State == model.RunClaimed || h.model.runs[2].State == model.RunClaimed {
 			t.Error("a run is still claimed after the rejections stopped")
 		}
 	})
@@ -152,8 +152,8 @@ type concurrencyCountingLauncher struct {
 }
 
 func (c *concurrencyCountingLauncher) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, job model.Job, subset []string, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	if current := c.current.Add(1); current > c.peak.Load() {
 		c.peak.Store(current)
 	}
@@ -168,7 +168,7 @@ func TestResolveLimitsLocalConcurrency(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
 		counting := &concurrencyCountingLauncher{fakeLauncher: h.launcher}
-		h.sched.options.Launcher = func(*saltpeter.Settings) Launcher { return counting }
+		h.sched.options.Launcher = func(*model.Settings) Launcher { return counting }
 		const jobs = 200
 		for i := range jobs {
 			h.model.putJob(newTestJob(fmt.Sprint("j", i)), time.Now().Unix())
@@ -178,7 +178,7 @@ func TestResolveLimitsLocalConcurrency(t *testing.T) {
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		for num, run := range h.model.runs {
-			if run.State == saltpeter.RunClaimed {
+			if run.State == model.RunClaimed {
 				t.Errorf("run %d has no targets", num)
 			}
 		}
@@ -205,7 +205,7 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 			removed++
 			delete(h.model.runs, 1)
 			h.model.order = nil
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "run number 1 is not in the replicated state")
+			return model.Errorf(model.CodeNotFound, "run number 1 is not in the replicated state")
 		}
 		h.lead()
 		time.Sleep(121 * time.Second)
@@ -226,7 +226,7 @@ func TestMissingDefinitionDoesNotBlockOtherRuns(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
-		h.model.order, h.model.runs[1] = []uint64{1}, &modelRun{Run: saltpeter.Run{Num: 1, ID: "lost_1"}}
+		h.model.order, h.model.runs[1] = []uint64{1}, &modelRun{Run: model.Run{Num: 1, ID: "lost_1"}}
 		h.lead()
 		time.Sleep(61 * time.Second)
 		if status := h.sched.Status(); status.Unfinished != 2 || status.Watched != 2 {
@@ -323,7 +323,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 		})
 		synctest.Wait()
 		r, _ := (modelView{h.model}).Run(2)
-		if r.State != saltpeter.RunNoTargets || r.Text != `glob "*" matches none of the machines asked for: x` {
+		if r.State != model.RunNoTargets || r.Text != `glob "*" matches none of the machines asked for: x` {
 			t.Errorf("run is %s: %s, want RunNoTargets naming machine x", r.State, r.Text)
 		}
 	})
@@ -332,7 +332,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 func TestNoMatchTextTruncatesLongList(t *testing.T) {
 	job := newTestJob("j")
 	job.TargetType, job.Targets = "list", machineNames(1000)
-	text := noMachinesMatchedMessage(&saltpeter.Run{}, job)
+	text := noMachinesMatchedMessage(&model.Run{}, job)
 	if len(text) > maxQuotedExpressionBytes+50 ||
 		!strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
 		t.Error(text)
@@ -344,14 +344,14 @@ func TestTakeoverPublishesSameLaunch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
-		var published []saltpeter.Launch
-		h.launcher.onPublish = func(l *saltpeter.Launch) { published = append(published, *l) }
+		var published []model.Launch
+		h.launcher.onPublish = func(l *model.Launch) { published = append(published, *l) }
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(61 * time.Second)
 		for _, granted := range []string{"none", "a"} {
 			h.depose()
-			h.model.setTargetState(1, granted, saltpeter.Granted)
+			h.model.setTargetState(1, granted, model.Granted)
 			h.lead()
 			synctest.Wait()
 		}
@@ -375,16 +375,16 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 		h.model.quiet = true
 		h.launcher.machines = machineNames(1)
 		var mu sync.Mutex
-		sent := make(map[saltpeter.LaunchID]bool)
+		sent := make(map[model.LaunchID]bool)
 		connected := 0
-		h.launcher.onPublish = func(l *saltpeter.Launch) {
+		h.launcher.onPublish = func(l *model.Launch) {
 			mu.Lock()
 			defer mu.Unlock()
 			sent[l.ID] = true
 			if connected < maxPendingLaunchesPerMachine { // the wrappers of later launches never connect
 				connected++
 				time.AfterFunc(time.Second, func() {
-					h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
+					h.sched.WrapperConnected(model.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
 				})
 			}
 		}
@@ -421,13 +421,13 @@ func TestRepublishSkipsBusyMachines(t *testing.T) {
 		defer h.depose()
 		h.launcher.uncertain = true
 		var published []string
-		h.launcher.onPublish = func(l *saltpeter.Launch) {
+		h.launcher.onPublish = func(l *model.Launch) {
 			published = append(published, fmt.Sprint(l.Machines, l.AllMatched))
 		}
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(64 * time.Second)
-		h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: 99, Machine: "a"})
+		h.sched.WrapperConnected(model.WrapperInfo{Launch: 99, Machine: "a"})
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
 		if want := []string{"[a b] true", "[b] false", "[a b] true"}; !slices.Equal(published, want) {
@@ -474,15 +474,15 @@ func TestDirectLaunchFailsWhileNodeIsTooOld(t *testing.T) {
 		h.model.putJob(j, time.Now().Unix())
 		h.model.injectErr = func(command string) error {
 			if command == "launch" {
-				return saltpeter.Errorf(saltpeter.CodeConflict, "node b doesn't know ExecuteBatch yet")
+				return model.Errorf(model.CodeConflict, "node b doesn't know ExecuteBatch yet")
 			}
 			return nil
 		}
 		h.lead()
 		time.Sleep(61 * time.Second)
 		r, _ := (modelView{h.model}).Run(1)
-		target, _ := (modelView{h.model}).Target(saltpeter.TargetRef{Run: 1})
-		if r.State != saltpeter.RunFailed || target.State != saltpeter.NotStarted ||
+		target, _ := (modelView{h.model}).Target(model.TargetRef{Run: 1})
+		if r.State != model.RunFailed || target.State != model.NotStarted ||
 			!strings.Contains(target.Text, "node b") {
 			t.Errorf("run = %+v, target = %+v, want failed and not started, naming node b", r, target)
 		}
@@ -535,12 +535,12 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		for i := range 1000 {
 			h.model.putJob(newTestJob(fmt.Sprint("j", i)), time.Now().Unix())
 		}
-		h.launcher.onPublish = func(l *saltpeter.Launch) {
+		h.launcher.onPublish = func(l *model.Launch) {
 			for i, name := range l.Machines[:2] { // the third wrapper never connects
-				h.model.setTargetState(l.Run, name, saltpeter.Granted)
-				h.sched.Contact(saltpeter.TargetRef{Run: l.Run, Target: l.Targets[i]})
-				h.model.setTargetState(l.Run, name, saltpeter.Started)
-				h.model.setTargetState(l.Run, name, saltpeter.OK)
+				h.model.setTargetState(l.Run, name, model.Granted)
+				h.sched.Contact(model.TargetRef{Run: l.Run, Target: l.Targets[i]})
+				h.model.setTargetState(l.Run, name, model.Started)
+				h.model.setTargetState(l.Run, name, model.OK)
 			}
 		}
 		h.lead()
@@ -569,7 +569,7 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		for num, r := range h.model.runs {
-			if r.State != saltpeter.RunFailed || r.targets[2].State != saltpeter.NotStarted {
+			if r.State != model.RunFailed || r.targets[2].State != model.NotStarted {
 				t.Fatalf("run %d is %s with targets %+v, want failed with the third not started",
 					num, r.State, r.targets)
 			}
@@ -587,7 +587,7 @@ func TestLongResolveErrorIsTruncated(t *testing.T) {
 		h.lead()
 		time.Sleep(3 * time.Minute)
 		r, ok := modelView{h.model}.Run(1)
-		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes ||
+		if !ok || r.State != model.RunLaunchFailed || len(r.Text) > 2*maxLauncherErrorBytes ||
 			!utf8.ValidString(r.Text) ||
 			!strings.Contains(r.Text, "Invalid compound target: web-ü") {
 			t.Errorf("run is %s: %.100q, want RunLaunchFailed with a truncated, valid UTF-8 error", r.State, r.Text)
@@ -604,9 +604,9 @@ func TestUnknownMachinesAreUnreachableImmediately(t *testing.T) {
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(62 * time.Second) // the job is due after 60 s
-		states := map[string]saltpeter.TargetState{}
-		modelView{h.model}.TargetsOf(1, 0, func(t saltpeter.Target) bool { states[t.Machine] = t.State; return true })
-		if states["a"] != saltpeter.Launched || states["stranger"] != saltpeter.Unreachable {
+		states := map[string]model.TargetState{}
+		modelView{h.model}.TargetsOf(1, 0, func(t model.Target) bool { states[t.Machine] = t.State; return true })
+		if states["a"] != model.Launched || states["stranger"] != model.Unreachable {
 			t.Errorf("states after 2s = %v, want a launched and stranger unreachable", states)
 		}
 	})
@@ -625,7 +625,7 @@ func TestKillOfUnreachedMachineEndsItWhileOthersAreRetried(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		h.model.kill(1, "a")
 		time.Sleep(10 * time.Second)
-		target, _ := (modelView{h.model}).Target(saltpeter.TargetRef{Run: 1})
+		target, _ := (modelView{h.model}).Target(model.TargetRef{Run: 1})
 		if log := strings.Join(h.model.drainLog(), "\n"); !target.State.Final() ||
 			!strings.Contains(log, "killed before it was started") {
 			t.Errorf("machine a is %s, want it killed before it was started:\n%s", target.State, log)

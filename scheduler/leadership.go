@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // leaderTermState holds all of the scheduler's state for one term as leader. Nothing in it outlives the term, so a
@@ -92,6 +92,6 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 }
 
 // launcherFor returns the launcher that settings select, or nil if there is none.
-func (l *leaderTermState) launcherFor(settings *saltpeter.Settings) Launcher {
+func (l *leaderTermState) launcherFor(settings *model.Settings) Launcher {
 	return l.options.Launcher(settings)
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // When many jobs are due at once, a machine receives many launches (requests to start a wrapper), and handles them
@@ -119,7 +119,7 @@ func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now ti
 
 // busyUntil returns until when a launch that was sent at sentAt counts as slow rather than lost, because its wrappers
 // keep connecting. Repeats and pings would only slow Salt further. The tracker's lock must be held.
-func (b *watchedLaunchBatch) busyUntil(sentAt time.Duration, settings *saltpeter.Settings) time.Duration {
+func (b *watchedLaunchBatch) busyUntil(sentAt time.Duration, settings *model.Settings) time.Duration {
 	if b.lastConnect < sentAt {
 		return 0
 	}
@@ -127,7 +127,7 @@ func (b *watchedLaunchBatch) busyUntil(sentAt time.Duration, settings *saltpeter
 }
 
 // waitWhileSaltIsBusy waits until busyUntil, unless the job's start_within is running out.
-func (p *launchPublisher) waitWhileSaltIsBusy(ctx context.Context, sentAt time.Duration, settings *saltpeter.Settings) {
+func (p *launchPublisher) waitWhileSaltIsBusy(ctx context.Context, sentAt time.Duration, settings *model.Settings) {
 	leader := p.controller.leader
 	for {
 		leader.silence.mu.Lock()

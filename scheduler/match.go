@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -35,8 +35,8 @@ const (
 // matchMachines returns the machines that match the job's target expression. If needUp is true, the result also tells
 // which of them are up.
 func (r *runController) matchMachines(
-	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, settings *model.Settings, run *model.Run, job *model.Job, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	isScheduled := run.Tick != 0 // Tick is the scheduled time
 	subset := run.Machines       // empty unless the run is limited to named machines
 	if !isScheduled || len(subset) > 0 {
@@ -80,7 +80,7 @@ func (r *runController) matchMachines(
 // allHaveStandbyWrapper reports whether every matched machine has a usable standby (pre-started) wrapper for the job.
 // Such a wrapper proves that its machine is up.
 func (r *runController) allHaveStandbyWrapper(
-	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+	settings *model.Settings, job *model.Job, matched []model.ResolvedMachine,
 ) bool {
 	prestarter, wrapperPath := r.leader.standbyLauncherFor(settings, job)
 	if wrapperPath == "" { // the job can't use standby wrappers
@@ -89,7 +89,7 @@ func (r *runController) allHaveStandbyWrapper(
 	if selectsByGrainsOrPillar := prestarter.Judged(job); selectsByGrainsOrPillar {
 		return false // each machine must confirm the match itself
 	}
-	lacksStandby := func(m saltpeter.ResolvedMachine) bool {
+	lacksStandby := func(m model.ResolvedMachine) bool {
 		isConnected := r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
 		return !isConnected
 	}
@@ -102,8 +102,8 @@ func (r *runController) allHaveStandbyWrapper(
 // The result is nil if the last run is not a reliable guide. It is also nil if none of the machines has a wrapper
 // process waiting for jobs.
 func (r *runController) fallbackMachinesFromLastRun(
-	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
-) []saltpeter.ResolvedMachine {
+	settings *model.Settings, run *model.Run, job *model.Job,
+) []model.ResolvedMachine {
 	view := r.leader.state.View()
 	last := recentRunWithSameJobSpec(view, run)
 	_, wrapperPath := r.leader.standbyLauncherFor(settings, job)
@@ -115,12 +115,12 @@ func (r *runController) fallbackMachinesFromLastRun(
 		return nil
 	}
 
-	var matched []saltpeter.ResolvedMachine
+	var matched []model.ResolvedMachine
 	anyStandby := false
 	const firstIndex = 0
-	view.TargetsOf(last.Num, firstIndex, func(t saltpeter.Target) bool {
+	view.TargetsOf(last.Num, firstIndex, func(t model.Target) bool {
 		if optional.IsMember(&t) {
-			matched = append(matched, saltpeter.ResolvedMachine{Machine: t.Machine, Up: true})
+			matched = append(matched, model.ResolvedMachine{Machine: t.Machine, Up: true})
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}
 		return true
@@ -135,7 +135,7 @@ func (r *runController) fallbackMachinesFromLastRun(
 // recentRunWithSameJobSpec returns the last finished run of the same job as the given run. The caller can use it to
 // guess which machines the job targets. The result is nil if there is no recent finished run, or if the job's
 // definition has changed.
-func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
+func recentRunWithSameJobSpec(view View, run *model.Run) *model.Run {
 	status, ok := view.Job(run.Job)
 	// status.LastEnd is only the second choice. While the job is failing, it is the newest failed run, which may be old
 	// or cover only some machines.
@@ -152,12 +152,12 @@ func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 
 // recentRunOnAllMachines returns the job's newest finished run before run that was not limited to named machines. It
 // returns nil if there is no such run within maxFallbackAge.
-func recentRunOnAllMachines(view View, run *saltpeter.Run) (found *saltpeter.Run) {
+func recentRunOnAllMachines(view View, run *model.Run) (found *model.Run) {
 	lister, ok := view.(RunLister)
 	if !ok {
 		return nil
 	}
-	lister.RunsOfJob(run.Job, run.Num, func(earlier *saltpeter.Run) bool {
+	lister.RunsOfJob(run.Job, run.Num, func(earlier *model.Run) bool {
 		if isTooOldForFallback(earlier, run) {
 			return false
 		}
@@ -171,15 +171,15 @@ func recentRunOnAllMachines(view View, run *saltpeter.Run) (found *saltpeter.Run
 
 // isTooOldForFallback reports whether two runs are too far apart for the later one to reuse the earlier one's list of
 // machines. An old list may be missing new machines.
-func isTooOldForFallback(earlier, run *saltpeter.Run) bool {
+func isTooOldForFallback(earlier, run *model.Run) bool {
 	return run.ClaimedMillis-earlier.ClaimedMillis > maxFallbackAge.Milliseconds()
 }
 
 // resolveMachinesViaLauncher asks the launcher which machines match a job's targets. It does not retry.
 // [Launcher.Resolve] explains the subset and needUp arguments.
 func (l *leaderTermState) resolveMachinesViaLauncher(
-	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, settings *model.Settings, job *model.Job, subset []string, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	launcher := l.launcherFor(settings)
 	if launcher == nil {
 		return nil, errNoLauncher
@@ -216,9 +216,9 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 
 // dedupeResolvedMachines removes duplicate machines, because a machine can appear in a run only once. If needUp is
 // false, it also marks every machine as up.
-func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []saltpeter.ResolvedMachine {
+func dedupeResolvedMachines(matched []model.ResolvedMachine, needUp bool) []model.ResolvedMachine {
 	seen := make(map[string]bool, len(matched))
-	unique := make([]saltpeter.ResolvedMachine, 0, len(matched))
+	unique := make([]model.ResolvedMachine, 0, len(matched))
 	for _, m := range matched {
 		if !seen[m.Machine] {
 			seen[m.Machine] = true
@@ -232,9 +232,9 @@ func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []
 }
 
 // isPermanentError reports whether the launcher rejected a request as invalid, so that retrying would not help.
-func isPermanentError(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeInvalid }
+func isPermanentError(err error) bool { return model.CodeOf(err) == model.CodeInvalid }
 
-func namesOfMatched(machines []saltpeter.ResolvedMachine) []string {
+func namesOfMatched(machines []model.ResolvedMachine) []string {
 	names := make([]string, len(machines))
 	for i, m := range machines {
 		names[i] = m.Machine

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // roleLauncher matches grains without any dispute. Each match takes matchTime.
@@ -20,18 +20,18 @@ type roleLauncher struct {
 }
 
 func (r *roleLauncher) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, job model.Job, subset []string, needUp bool,
+) ([]model.ResolvedMachine, error) {
 	sleep.For(ctx, time.Duration(r.matchTime.Load()))
 	return r.fakeLauncher.Resolve(ctx, job, subset, needUp)
 }
 
-func (*roleLauncher) TargetsMinionData(*saltpeter.Job) bool                 { return true }
-func (*roleLauncher) FindSuspects(*saltpeter.Job, []string) []string        { return nil }
-func (*roleLauncher) SearchForHolders(context.Context, *saltpeter.Job) bool { return false }
-func (*roleLauncher) SettleAhead(context.Context, *saltpeter.Job)           {}
+func (*roleLauncher) TargetsMinionData(*model.Job) bool                 { return true }
+func (*roleLauncher) FindSuspects(*model.Job, []string) []string        { return nil }
+func (*roleLauncher) SearchForHolders(context.Context, *model.Job) bool { return false }
+func (*roleLauncher) SettleAhead(context.Context, *model.Job)           {}
 func (*roleLauncher) Settle(
-	context.Context, *saltpeter.Job, []string, optional.Suspicion, func(string, optional.Ruling),
+	context.Context, *model.Job, []string, optional.Suspicion, func(string, optional.Ruling),
 ) {
 }
 
@@ -43,7 +43,7 @@ func TestMatchAtStartDelaysNoJobByHalfASecond(t *testing.T) {
 			defer h.depose()
 			h.sched.options.Waiters = &fakeStandbys{harness: h}
 			launcher := &roleLauncher{fakeLauncher: h.launcher}
-			h.sched.options.Launcher = func(*saltpeter.Settings) Launcher { return launcher }
+			h.sched.options.Launcher = func(*model.Settings) Launcher { return launcher }
 			h.launcher.uncertain = true
 			const jobs = 300
 			for i := range jobs {
@@ -61,7 +61,7 @@ func TestMatchAtStartDelaysNoJobByHalfASecond(t *testing.T) {
 			defer h.model.mu.Unlock()
 			matched := 0
 			for _, run := range h.model.runs {
-				if run.State != saltpeter.RunClaimed {
+				if run.State != model.RunClaimed {
 					matched++
 				}
 			}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -29,9 +29,9 @@ const (
 
 // cachedMatch is the result of one successful query.
 type cachedMatch struct {
-	machines   []saltpeter.ResolvedMachine
-	settings   *saltpeter.Settings // nil if there was no query
-	resolvedAt time.Time           // start of the query
+	machines   []model.ResolvedMachine
+	settings   *model.Settings // nil if there was no query
+	resolvedAt time.Time       // start of the query
 }
 
 // targetMatchCacheEntry caches the machines that one target expression matches.
@@ -63,7 +63,7 @@ type targetMatchCacheEntry struct {
 
 // isValidForSettings reports whether the list of machines is valid under the given settings. A change to the launcher's
 // settings invalidates the list.
-func (m cachedMatch) isValidForSettings(settings *saltpeter.Settings) bool {
+func (m cachedMatch) isValidForSettings(settings *model.Settings) bool {
 	return m.settings != nil && m.settings.Launcher == settings.Launcher &&
 		slices.Equal(m.settings.LocalMinions, settings.LocalMinions) &&
 		slices.Equal(m.settings.SaltAPI, settings.SaltAPI)
@@ -78,7 +78,7 @@ func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cached
 	}
 }
 
-func (p *targetPrefetcher) keyOf(settings *saltpeter.Settings, job *saltpeter.Job) prefetchKey {
+func (p *targetPrefetcher) keyOf(settings *model.Settings, job *model.Job) prefetchKey {
 	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
 	if reader, ok := abilityOf[optional.MemberReader](p.leader.launcherFor(settings)); ok {
 		key.members = reader.Members(job).Key()
@@ -91,7 +91,7 @@ func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.queries > 0 && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
-func targetExpressionCacheKey(job *saltpeter.Job) string {
+func targetExpressionCacheKey(job *model.Job) string {
 	return job.TargetType + " " + strings.Join(job.Targets, ",")
 }
 
@@ -108,8 +108,8 @@ func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
 // resolveTargets returns the machines that match the job's target expression. It uses the cached list if that list will
 // still be fresh when the task is due. Otherwise it asks the launcher. ok is false if that fails.
 func (p *targetPrefetcher) resolveTargets(
-	ctx context.Context, task *targetPrefetchTask, job *saltpeter.Job,
-) (matched []saltpeter.ResolvedMachine, ok bool) {
+	ctx context.Context, task *targetPrefetchTask, job *model.Job,
+) (matched []model.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
 	untilDue := max(0, task.due.Sub(p.leader.options.Wall()))
 
@@ -128,8 +128,8 @@ func (p *targetPrefetcher) resolveTargets(
 
 // matchAgain returns the machines that match the job now, or the cached ones if Salt is slow or failing.
 func (p *targetPrefetcher) matchAgain(
-	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, cached []saltpeter.ResolvedMachine,
-) []saltpeter.ResolvedMachine {
+	ctx context.Context, settings *model.Settings, job *model.Job, cached []model.ResolvedMachine,
+) []model.ResolvedMachine {
 	p.mu.Lock()
 	entry := p.entryLocked(targetExpressionCacheKey(job))
 	isUseless := entry.isSlow || entry.isLauncherUnresponsive()
@@ -155,7 +155,7 @@ func (p *targetPrefetcher) matchAgain(
 	})
 	select {
 	case result := <-results:
-		if matched, ok := result.Val.([]saltpeter.ResolvedMachine); ok {
+		if matched, ok := result.Val.([]model.ResolvedMachine); ok {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			entry.byJob[job.Name] = entry.byMembers[task.prefetchKey]
@@ -172,8 +172,8 @@ func (p *targetPrefetcher) matchAgain(
 
 // queryLauncher asks the launcher for the job's machines, and caches them. ok is false if that fails.
 func (p *targetPrefetcher) queryLauncher(
-	ctx context.Context, task *targetPrefetchTask, job *saltpeter.Job,
-) (matched []saltpeter.ResolvedMachine, ok bool) {
+	ctx context.Context, task *targetPrefetchTask, job *model.Job,
+) (matched []model.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
 	p.mu.Lock()
 	entry := p.entryLocked(task.expression)
@@ -212,8 +212,8 @@ func (p *targetPrefetcher) queryLauncher(
 // cachedTargets returns the cached list of machines that match a job. ok is false if the list is missing or stale. In
 // that case, launcherDown reports whether the cause is an unresponsive launcher.
 func (p *targetPrefetcher) cachedTargets(
-	settings *saltpeter.Settings, job *saltpeter.Job,
-) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
+	settings *model.Settings, job *model.Job,
+) (matched []model.ResolvedMachine, ok, launcherDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]

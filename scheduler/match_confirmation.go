@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Some expressions use Salt's grains or pillar, which are data about a machine. Salt lets each machine (minion) check
@@ -46,7 +46,7 @@ type matchQuestion struct {
 }
 
 // expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
-func (p *targetPrefetcher) expandedTargets(job *saltpeter.Job) string {
+func (p *targetPrefetcher) expandedTargets(job *model.Job) string {
 	launcher := p.leader.launcherFor(p.leader.state.View().Settings())
 	if expander, ok := abilityOf[optional.TargetExpander](launcher); ok {
 		return expander.ExpandedTargets(job)
@@ -77,7 +77,7 @@ func (p *targetPrefetcher) isCurrentLocked(q matchQuestion, machine, targets str
 // confirmAsStandbysConnect repeats confirmMatchOnMinions while new standby wrappers may connect, for at most
 // standbyConnectTime. The calls overlap, so that a silent machine delays no other.
 func (p *targetPrefetcher) confirmAsStandbysConnect(
-	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+	ctx context.Context, prestarter Prestarter, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -93,7 +93,7 @@ func (p *targetPrefetcher) confirmAsStandbysConnect(
 // recordRecentStarts records that the machines on which Salt has just started a wrapper owe an answer. It reports
 // whether there has been any recent attempt, even one that Salt hasn't accepted.
 func (p *targetPrefetcher) recordRecentStarts(
-	job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
+	job *model.Job, wrapperPath string, matched []model.ResolvedMachine,
 ) (hasRecentStart bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,7 +111,7 @@ func (p *targetPrefetcher) recordRecentStarts(
 // confirmMatchOnMinions asks the machines whose standby wrappers lack a current answer. Every
 // grainsConfirmationInterval, it asks all machines that have a standby wrapper.
 func (p *targetPrefetcher) confirmMatchOnMinions(
-	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+	ctx context.Context, prestarter Prestarter, job *model.Job, matched []model.ResolvedMachine,
 ) {
 	machines := namesOfMatched(matched)
 	p.mu.Lock()
@@ -156,7 +156,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 // askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. Those that
 // don't confirm lose their older confirmations, unless the call fails. It releases p.mu meanwhile.
 func (p *targetPrefetcher) askMachinesLocked(
-	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *saltpeter.Job, machines []string,
+	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *model.Job, machines []string,
 ) error {
 	question := matchQuestion{p.connections, time.Now(), p.expandedTargets(job)}
 	for _, machine := range machines {
@@ -192,7 +192,7 @@ func (p *targetPrefetcher) askMachinesLocked(
 }
 
 func askEachMachine(
-	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, onConfirmed func(string),
+	ctx context.Context, prestarter Prestarter, job *model.Job, machines []string, onConfirmed func(string),
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
@@ -208,7 +208,7 @@ func askEachMachine(
 
 // requestConfirmations has those machines of a part asked whose standby wrappers lack only a confirmation, as under a
 // new leader. For a small launch of this leader, Salt is as quick. part may be nil.
-func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
+func (p *launchPublisher) requestConfirmations(part *model.Launch) {
 	leader := p.controller.leader
 	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
 	if part == nil || prestarter == nil || !prestarter.Judged(p.job) || !(p.isTakenOver || p.takesTurns()) {
@@ -232,7 +232,7 @@ func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
 		entry.requestedAt = time.Now()
 	}
 	if len(entry.toAsk) > 0 {
-		prefetcher.unconfirmed.add([]*saltpeter.Job{p.job})
+		prefetcher.unconfirmed.add([]*model.Job{p.job})
 	}
 }
 
@@ -241,7 +241,7 @@ func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
 func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	p.unconfirmed.consume(ctx, func(jobs []*saltpeter.Job) {
+	p.unconfirmed.consume(ctx, func(jobs []*model.Job) {
 		for _, job := range jobs {
 			wg.Go(func() {
 				prestarter, _ := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
@@ -261,7 +261,7 @@ func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 
 // targetsBeingConfirmed returns the targets whose machines have a standby wrapper, and have just been asked. A question
 // counts as recent while Salt still delivers other confirmations.
-func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltpeter.Launch) (targets []uint32) {
+func (p *targetPrefetcher) targetsBeingConfirmed(job *model.Job, part *model.Launch) (targets []uint32) {
 	_, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 	if wrapperPath == "" {
 		return nil
@@ -289,7 +289,7 @@ func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltp
 // machinesWithConfirmedMatch returns those of the machines whose confirmation is valid. While Salt fails, it adds those
 // with an older one, and returns as unknown the machines that have none and owe no answer.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(
-	job *saltpeter.Job, machines []string, hasPublishFailed bool,
+	job *model.Job, machines []string, hasPublishFailed bool,
 ) (confirmed map[string]bool, unknown []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // memoryState implements ReplicatedState on a model, for one term.
 type memoryState struct {
-	model *model
+	model *stateModel
 	term  uint64
 }
 
@@ -22,11 +22,11 @@ func (s memoryState) View() View {
 	return modelView{s.model}
 }
 
-func (s memoryState) Claim(_ context.Context, claims []saltpeter.Claim) (results []saltpeter.ClaimResult, err error) {
+func (s memoryState) Claim(_ context.Context, claims []model.Claim) (results []model.ClaimResult, err error) {
 	err = s.model.apply(s.term, "claim", func() (runs []uint64, _ bool) {
 		for i := range claims {
 			result := s.model.claim(&claims[i])
-			if result.Outcome == saltpeter.ClaimRun {
+			if result.Outcome == model.ClaimRun {
 				runs = append(runs, result.Run)
 			}
 			results = append(results, result)
@@ -36,48 +36,48 @@ func (s memoryState) Claim(_ context.Context, claims []saltpeter.Claim) (results
 	return results, err
 }
 
-func (m *model) claim(c *saltpeter.Claim) saltpeter.ClaimResult {
+func (m *stateModel) claim(c *model.Claim) model.ClaimResult {
 	tickText := time.Unix(c.Tick, 0).UTC().Format("15:04:05")
 	j := m.jobs[c.Job]
 	last := max(c.Tick, c.Last)
 	switch {
 	case j == nil || j.digest != c.Digest:
 		m.logfLocked("claim %s %s: stale", c.Job, tickText)
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}
+		return model.ClaimResult{Outcome: model.ClaimStale}
 	case j.ticks[c.Tick] != 0:
 		j.mark = max(j.mark, c.Tick) // the mark may have been moved back
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: j.ticks[c.Tick]}
+		return model.ClaimResult{Outcome: model.ClaimRun, Run: j.ticks[c.Tick]}
 	case c.Tick <= j.mark &&
-		slices.ContainsFunc(j.skips, func(s saltpeter.Skip) bool { return s.First <= c.Tick && c.Tick <= s.Last }):
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped}
+		slices.ContainsFunc(j.skips, func(s model.Skip) bool { return s.First <= c.Tick && c.Tick <= s.Last }):
+		return model.ClaimResult{Outcome: model.ClaimSkipped}
 	case c.Tick <= j.mark:
 		m.logfLocked("claim %s %s: decided", c.Job, tickText)
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}
+		return model.ClaimResult{Outcome: model.ClaimDecided}
 	case time.Unix(last, 0).After(m.wall()):
 		m.logfLocked("claim %s %s: early", c.Job, tickText)
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}
+		return model.ClaimResult{Outcome: model.ClaimEarly}
 	}
 	j.mark = last
 	reason := c.Skip
 	if reason == 0 && j.paused {
-		reason = saltpeter.SkipPaused
+		reason = model.SkipPaused
 	}
 	if reason != 0 {
-		j.skips = append(j.skips, saltpeter.Skip{Reason: reason, First: c.Tick, Last: last, Count: max(c.Count, 1)})
+		j.skips = append(j.skips, model.Skip{Reason: reason, First: c.Tick, Last: last, Count: max(c.Count, 1)})
 		m.logfLocked("skip %s %s..%s %d %s",
 			c.Job, tickText, time.Unix(last, 0).UTC().Format("15:04:05"), max(c.Count, 1), reason)
-		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
+		return model.ClaimResult{Outcome: model.ClaimSkipped, Skip: reason}
 	}
 	num := m.createRun(j, c.Tick, c.Cause)
 	j.ticks[c.Tick] = num
 	m.logfLocked("claim %s %s: run %d (%s)", c.Job, tickText, num, c.Cause)
-	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: num}
+	return model.ClaimResult{Outcome: model.ClaimRun, Run: num}
 }
 
-func (m *model) createRun(j *modelJob, tick int64, cause string) uint64 {
+func (m *stateModel) createRun(j *modelJob, tick int64, cause string) uint64 {
 	num := uint64(len(m.order) + 1)
 	m.order = append(m.order, num)
-	m.runs[num] = &modelRun{Run: saltpeter.Run{
+	m.runs[num] = &modelRun{Run: model.Run{
 		Num:             num,
 		ID:              fmt.Sprintf("%s_%d", j.job.Name, tick),
 		Job:             j.job.Name,
@@ -103,10 +103,10 @@ func (s memoryState) ApplyConfig(_ context.Context, c PendingConfig, now time.Ti
 	})
 }
 
-func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpeter.ResolvedMachine) error {
+func (s memoryState) SetTargets(_ context.Context, num uint64, machines []model.ResolvedMachine) error {
 	return s.model.apply(s.term, "targets", func() ([]uint64, bool) {
 		run := s.model.runs[num]
-		if run.State != saltpeter.RunClaimed {
+		if run.State != model.RunClaimed {
 			return nil, false
 		}
 		limit := s.model.defs[run.Digest].NumberOfTargets
@@ -122,14 +122,14 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 		}
 		missing := limit - up // with a limit, only this many of the machines that are down become targets
 		for _, machine := range machines {
-			t := saltpeter.Target{
-				Ref: saltpeter.TargetRef{Run: num, Target: uint32(len(run.targets))}, Machine: machine.Machine,
+			t := model.Target{
+				Ref: model.TargetRef{Run: num, Target: uint32(len(run.targets))}, Machine: machine.Machine,
 			}
 			switch {
 			case !machine.Up && limit > 0 && missing <= 0:
 				continue
 			case !machine.Up:
-				t.State = saltpeter.Unreachable
+				t.State = model.Unreachable
 				missing--
 			case limit > 0 && selected == limit:
 				continue
@@ -138,31 +138,31 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 			}
 			run.targets = append(run.targets, t)
 		}
-		run.State = saltpeter.RunRunning
+		run.State = model.RunRunning
 		run.recount()
-		s.model.logfLocked("targets of %d: %d, %d down", num, len(run.targets), run.Counts[saltpeter.Unreachable])
+		s.model.logfLocked("targets of %d: %d, %d down", num, len(run.targets), run.Counts[model.Unreachable])
 		return []uint64{num}, false
 	})
 }
 
 func (s memoryState) SetTargetsAndLaunch(
-	ctx context.Context, num uint64, machines []saltpeter.ResolvedMachine,
-) (*saltpeter.Launch, error) {
+	ctx context.Context, num uint64, machines []model.ResolvedMachine,
+) (*model.Launch, error) {
 	if err := s.SetTargets(ctx, num, machines); err != nil {
 		return nil, err
 	}
 	return s.LaunchBatch(ctx, num, 0)
 }
 
-func (s memoryState) LaunchBatch(_ context.Context, num uint64, batch int) (*saltpeter.Launch, error) {
+func (s memoryState) LaunchBatch(_ context.Context, num uint64, batch int) (*model.Launch, error) {
 	return s.launch(num, batch, false)
 }
 
-func (s memoryState) ExecuteBatch(_ context.Context, num uint64, batch int) (*saltpeter.Launch, error) {
+func (s memoryState) ExecuteBatch(_ context.Context, num uint64, batch int) (*model.Launch, error) {
 	return s.launch(num, batch, true)
 }
 
-func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpeter.Launch, err error) {
+func (s memoryState) launch(num uint64, batch int, granted bool) (launch *model.Launch, err error) {
 	var conflictErr error
 	err = s.model.apply(s.term, "launch", func() ([]uint64, bool) {
 		run := s.model.runs[num]
@@ -170,19 +170,19 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 			launch = run.launches[batch]
 			return nil, false
 		}
-		if run.State != saltpeter.RunRunning {
+		if run.State != model.RunRunning {
 			return nil, false
 		}
 		if batch > len(run.launches) ||
-			run.Counts[saltpeter.Launched]+run.Counts[saltpeter.Granted]+run.Counts[saltpeter.Started] > 0 {
-			conflictErr = saltpeter.Errorf(saltpeter.CodeConflict, "batch %d of %s is not next", batch, run.ID)
+			run.Counts[model.Launched]+run.Counts[model.Granted]+run.Counts[model.Started] > 0 {
+			conflictErr = model.Errorf(model.CodeConflict, "batch %d of %s is not next", batch, run.ID)
 			return nil, false
 		}
 		job := s.model.defs[run.Digest]
 		// The launch ID is derived from the run number, so that the log does not depend on goroutine order.
 		s.model.launches++
-		launch = &saltpeter.Launch{
-			ID:         saltpeter.LaunchID(10*int(num) + len(run.launches)),
+		launch = &model.Launch{
+			ID:         model.LaunchID(10*int(num) + len(run.launches)),
 			Run:        num,
 			RunID:      run.ID,
 			Job:        run.Job,
@@ -190,18 +190,18 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 		}
 		for i := range run.targets {
 			t := &run.targets[i]
-			if t.State != saltpeter.Waiting || len(launch.Targets) == job.Batch.SizeFor(len(run.targets)) {
+			if t.State != model.Waiting || len(launch.Targets) == job.Batch.SizeFor(len(run.targets)) {
 				continue
 			}
 			if s.model.maintenance[t.Machine] {
-				t.State = saltpeter.InMaintenance
+				t.State = model.InMaintenance
 				continue
 			}
-			t.State, t.Launch = saltpeter.Launched, launch.ID
+			t.State, t.Launch = model.Launched, launch.ID
 			if granted {
-				t.State = saltpeter.Granted
+				t.State = model.Granted
 				t.Won = true
-				t.Nonce = saltpeter.WrapperlessNonce(launch.ID)
+				t.Nonce = model.WrapperlessNonce(launch.ID)
 				t.NextSeq = 1
 			}
 			launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, t.Ref.Target)
@@ -213,7 +213,7 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 			return []uint64{num}, false
 		}
 		run.launches = append(run.launches, launch)
-		run.Batches = append(slices.Clone(run.Batches), saltpeter.RunBatch{
+		run.Batches = append(slices.Clone(run.Batches), model.RunBatch{
 			Launch: launch.ID, Millis: s.model.wall().UnixMilli(), Targets: launch.Targets,
 		})
 		run.recount()
@@ -224,7 +224,7 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 }
 
 // Report applies updates like the real state machine, which accepts them only in order and only from the grant holder.
-func (s memoryState) Report(_ context.Context, reports []saltpeter.Report) error {
+func (s memoryState) Report(_ context.Context, reports []model.Report) error {
 	var runs []uint64
 	return s.model.apply(s.model.term, "report", func() ([]uint64, bool) {
 		for _, report := range reports {
@@ -243,38 +243,38 @@ func (s memoryState) Report(_ context.Context, reports []saltpeter.Report) error
 	})
 }
 
-func (m *model) applyUpdate(run *modelRun, t *saltpeter.Target, update *saltpeter.Update) {
+func (m *stateModel) applyUpdate(run *modelRun, t *model.Target, update *model.Update) {
 	if update.Seq > 0 {
 		t.NextSeq++
 	}
 	switch update.Kind {
-	case saltpeter.UpdateStarted:
-		t.State = saltpeter.Started
+	case model.UpdateStarted:
+		t.State = model.Started
 		if update.AtMillis > 0 {
 			m.logfLocked("started %d %s, published %d ms after the grant", run.Num, t.Machine, update.AtMillis)
 		} else {
 			m.logfLocked("started %d %s", run.Num, t.Machine)
 		}
 		return
-	case saltpeter.UpdateOutput:
+	case model.UpdateOutput:
 		t.Stored += uint64(len(update.Data))
 		return
-	case saltpeter.UpdateSkip:
+	case model.UpdateSkip:
 		t.LeftOut += update.Skipped
 		return
-	case saltpeter.UpdateDeclined:
-		t.State = saltpeter.NotStarted
-		if update.Cause == saltpeter.EndKill {
-			t.State = saltpeter.Killed
+	case model.UpdateDeclined:
+		t.State = model.NotStarted
+		if update.Cause == model.EndKill {
+			t.State = model.Killed
 		}
-	case saltpeter.UpdateResult:
+	case model.UpdateResult:
 		switch {
-		case update.Cause == saltpeter.EndTimeout:
-			t.State = saltpeter.TimedOut
+		case update.Cause == model.EndTimeout:
+			t.State = model.TimedOut
 		case update.Code == 0:
-			t.State = saltpeter.OK
+			t.State = model.OK
 		default:
-			t.State = saltpeter.Failed
+			t.State = model.Failed
 		}
 	}
 	t.Code = update.Code
@@ -285,7 +285,7 @@ func (m *model) applyUpdate(run *modelRun, t *saltpeter.Target, update *saltpete
 		run.Num, t.Machine, t.State, update.Code, t.Stored, t.LeftOut, update.Text)
 }
 
-func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.TargetEnd) error {
+func (s memoryState) EndTargets(_ context.Context, num uint64, ends []model.TargetEnd) error {
 	return s.model.apply(s.term, "ends", func() ([]uint64, bool) {
 		run := s.model.runs[num]
 		for _, end := range ends {
@@ -295,7 +295,7 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.
 				s.model.logfLocked("back no more %d %s: %s", num, t.Machine, end.Text)
 				continue
 			}
-			rebooted := end.State == saltpeter.Failed && end.Text == rebootText
+			rebooted := end.State == model.Failed && end.Text == rebootText
 			if t.State != end.From || (!rebooted && !end.From.CanBecome(end.State)) {
 				s.model.logfLocked("end %d %s refused: is %s", num, t.Machine, t.State)
 				continue
@@ -303,7 +303,7 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.
 			t.State = end.State
 			t.Code = end.State.Code()
 			t.Text = end.Text
-			t.Presumed = !rebooted && end.From > saltpeter.Launched
+			t.Presumed = !rebooted && end.From > model.Launched
 			s.model.logfLocked("end %d %s %d: %s", num, t.Machine, t.Code, end.Text)
 		}
 		run.recount()
@@ -312,13 +312,13 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.
 	})
 }
 
-func (s memoryState) EndRun(_ context.Context, num uint64, state saltpeter.RunState, text string) error {
+func (s memoryState) EndRun(_ context.Context, num uint64, state model.RunState, text string) error {
 	if len(text) > 256<<10 {
 		return errors.New("an entry does not hold this")
 	}
 	return s.model.apply(s.term, "end run", func() ([]uint64, bool) {
 		run := s.model.runs[num]
-		if run.State != saltpeter.RunClaimed {
+		if run.State != model.RunClaimed {
 			return nil, false
 		}
 		run.State, run.Text = state, text
@@ -369,23 +369,23 @@ func (s memoryState) PullMarks(_ context.Context, tick int64) error {
 
 // recount recomputes the run's counts, and finishes the run if all targets have an outcome.
 func (r *modelRun) recount() {
-	r.Counts, r.Backs = saltpeter.Counts{}, 0
+	r.Counts, r.Backs = model.Counts{}, 0
 	for i := range r.targets {
 		r.Counts[r.targets[i].State]++
 		if r.targets[i].Back {
 			r.Backs++
 		}
 	}
-	if r.State != saltpeter.RunRunning || r.Counts.Unfinished() > 0 {
+	if r.State != model.RunRunning || r.Counts.Unfinished() > 0 {
 		return
 	}
-	r.State = saltpeter.RunOK
-	if int(r.Counts[saltpeter.OK]) < r.Counts.Counted() {
-		r.State = saltpeter.RunFailed
+	r.State = model.RunOK
+	if int(r.Counts[model.OK]) < r.Counts.Counted() {
+		r.State = model.RunFailed
 	}
 }
 
-func (m *model) logIfFinished(r *modelRun) {
+func (m *stateModel) logIfFinished(r *modelRun) {
 	if r.State.Final() {
 		r.EndedMillis = m.wall().UnixMilli()
 		m.logfLocked("run %d %s", r.Num, r.State)
@@ -394,12 +394,12 @@ func (m *model) logIfFinished(r *modelRun) {
 
 // setTargetState moves the target on the named machine to state, as a wrapper's update would. The name "*" selects all
 // targets that can make the transition.
-func (m *model) setTargetState(num uint64, name string, state saltpeter.TargetState) (moved []saltpeter.TargetRef) {
+func (m *stateModel) setTargetState(num uint64, name string, state model.TargetState) (moved []model.TargetRef) {
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
 			t := &run.targets[i]
-			if (t.Machine == name || name == "*") && t.State.CanBecome(state) && t.State != saltpeter.Waiting {
+			if (t.Machine == name || name == "*") && t.State.CanBecome(state) && t.State != model.Waiting {
 				t.State = state
 				moved = append(moved, t.Ref)
 			}
@@ -412,11 +412,11 @@ func (m *model) setTargetState(num uint64, name string, state saltpeter.TargetSt
 }
 
 // reconnect simulates the grant holder on the named machine reconnecting after it was assumed lost.
-func (m *model) reconnect(num uint64, name string) (refs []saltpeter.TargetRef) {
+func (m *stateModel) reconnect(num uint64, name string) (refs []model.TargetRef) {
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
-			if t := &run.targets[i]; t.Machine == name && t.State == saltpeter.Lost {
+			if t := &run.targets[i]; t.Machine == name && t.State == model.Lost {
 				t.Back = true
 				refs = append(refs, t.Ref)
 			}
@@ -428,13 +428,13 @@ func (m *model) reconnect(num uint64, name string) (refs []saltpeter.TargetRef) 
 }
 
 // confirmResult simulates a late, successful result from a grant holder that reconnected.
-func (m *model) confirmResult(num uint64, name string) {
+func (m *stateModel) confirmResult(num uint64, name string) {
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
 			if t := &run.targets[i]; t.Machine == name && t.Back {
 				t.Back = false
-				t.State = saltpeter.OK
+				t.State = model.OK
 				t.Presumed = false
 			}
 		}
@@ -444,21 +444,21 @@ func (m *model) confirmResult(num uint64, name string) {
 }
 
 // kill kills the run's targets on the given machines, or the whole run if no machines are given.
-func (m *model) kill(num uint64, machines ...string) {
+func (m *stateModel) kill(num uint64, machines ...string) {
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
 			if len(machines) > 0 && !slices.Contains(machines, run.targets[i].Machine) {
 				continue
 			}
-			if state := run.targets[i].State; state == saltpeter.Waiting || state == saltpeter.Launched {
-				run.targets[i].State = saltpeter.Killed
+			if state := run.targets[i].State; state == model.Waiting || state == model.Launched {
+				run.targets[i].State = model.Killed
 			}
 			run.targets[i].Killing = run.targets[i].Won
 		}
 		run.recount()
-		if run.State == saltpeter.RunClaimed || run.State == saltpeter.RunFailed {
-			run.State = saltpeter.RunKilled
+		if run.State == model.RunClaimed || run.State == model.RunFailed {
+			run.State = model.RunKilled
 		}
 		m.logIfFinished(run)
 		return []uint64{num}, false

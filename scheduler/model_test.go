@@ -7,19 +7,19 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// model is a minimal but faithful state machine for tests. It applies commands in the order in which they arrive,
+// stateModel is a minimal but faithful state machine for tests. It applies commands in the order in which they arrive,
 // decides only from its own state, and rejects commands from other terms.
-type model struct {
+type stateModel struct {
 	wall func() time.Time
 
 	mu       sync.Mutex
 	term     uint64
-	settings saltpeter.Settings
+	settings model.Settings
 	jobs     map[string]*modelJob
-	defs     map[saltpeter.Digest]*saltpeter.Job
+	defs     map[model.Digest]*model.Job
 	runs     map[uint64]*modelRun
 	order    []uint64
 	launches int
@@ -42,26 +42,26 @@ type modelJob struct {
 	// failedRun is the run that the job's status shows because its failure is still open, or 0.
 	failedRun uint64
 
-	job    *saltpeter.Job
-	digest saltpeter.Digest
+	job    *model.Job
+	digest model.Digest
 	mark   int64
 	paused bool
 	ticks  map[int64]uint64 // maps each tick to its run number
-	skips  []saltpeter.Skip
+	skips  []model.Skip
 }
 
 type modelRun struct {
-	saltpeter.Run
-	targets  []saltpeter.Target
-	launches []*saltpeter.Launch
+	model.Run
+	targets  []model.Target
+	launches []*model.Launch
 }
 
-func newModel(wall func() time.Time) *model {
-	m := &model{
+func newModel(wall func() time.Time) *stateModel {
+	m := &stateModel{
 		wall:        wall,
-		settings:    saltpeter.DefaultSettings(),
+		settings:    model.DefaultSettings(),
 		jobs:        map[string]*modelJob{},
-		defs:        map[saltpeter.Digest]*saltpeter.Job{},
+		defs:        map[model.Digest]*model.Job{},
 		maintenance: map[string]bool{},
 		retries:     map[uint64]int64{},
 		planned:     map[string]int64{},
@@ -76,11 +76,11 @@ func newModel(wall func() time.Time) *model {
 }
 
 // putJob activates a job definition, as a new configuration would. A new or rescheduled job is due only after now.
-func (m *model) putJob(j *saltpeter.Job, now int64) {
+func (m *stateModel) putJob(j *model.Job, now int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	encoded, _ := j.Encode()
-	digest := saltpeter.DigestOf(encoded)
+	digest := model.DigestOf(encoded)
 	m.defs[digest] = j
 	stored := m.jobs[j.Name]
 	if stored == nil {
@@ -92,13 +92,13 @@ func (m *model) putJob(j *saltpeter.Job, now int64) {
 	stored.job, stored.digest = j, digest
 }
 
-func (m *model) logfLocked(format string, args ...any) {
+func (m *stateModel) logfLocked(format string, args ...any) {
 	if !m.quiet {
 		m.log = append(m.log, fmt.Sprintf("%+.3fs ", time.Since(m.start).Seconds())+fmt.Sprintf(format, args...))
 	}
 }
 
-func (m *model) logf(format string, args ...any) {
+func (m *stateModel) logf(format string, args ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.logfLocked(format, args...)
@@ -106,7 +106,7 @@ func (m *model) logf(format string, args ...any) {
 
 // drainLog returns and clears the log. It sorts lines that have the same timestamp, because goroutines write them in no
 // particular order.
-func (m *model) drainLog() []string {
+func (m *stateModel) drainLog() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	lines := m.log
@@ -124,7 +124,7 @@ func (m *model) drainLog() []string {
 }
 
 // apply runs mutate as a command of the given term, and then calls onChange.
-func (m *model) apply(term uint64, command string, mutate func() (runs []uint64, jobs bool)) error {
+func (m *stateModel) apply(term uint64, command string, mutate func() (runs []uint64, jobs bool)) error {
 	<-m.currentGate()
 	m.mu.Lock()
 	if term != m.term {
@@ -144,14 +144,14 @@ func (m *model) apply(term uint64, command string, mutate func() (runs []uint64,
 	return nil
 }
 
-func (m *model) currentGate() chan struct{} {
+func (m *stateModel) currentGate() chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.gate
 }
 
 // applyExternal applies a change that does not come from the scheduler, and then calls onChange.
-func (m *model) applyExternal(mutate func() (runs []uint64, jobs bool)) {
+func (m *stateModel) applyExternal(mutate func() (runs []uint64, jobs bool)) {
 	m.mu.Lock()
 	runs, jobs := mutate()
 	onChange := m.onChange

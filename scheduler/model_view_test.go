@@ -5,29 +5,29 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // modelView implements View. It reads the model's live state rather than a snapshot.
-type modelView struct{ model *model }
+type modelView struct{ model *stateModel }
 
-func (v modelView) Settings() *saltpeter.Settings {
+func (v modelView) Settings() *model.Settings {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	settings := v.model.settings
 	return &settings
 }
 
-func (j *modelJob) status() saltpeter.JobStatus {
-	return saltpeter.JobStatus{Job: j.job, Digest: j.digest, Mark: j.mark}
+func (j *modelJob) status() model.JobStatus {
+	return model.JobStatus{Job: j.job, Digest: j.digest, Mark: j.mark}
 }
 
-func (v modelView) Job(name string) (saltpeter.JobStatus, bool) {
+func (v modelView) Job(name string) (model.JobStatus, bool) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	j := v.model.jobs[name]
 	if j == nil {
-		return saltpeter.JobStatus{}, false
+		return model.JobStatus{}, false
 	}
 	status := j.status()
 	for _, num := range slices.Backward(v.model.order) {
@@ -43,9 +43,9 @@ func (v modelView) Job(name string) (saltpeter.JobStatus, bool) {
 	return status, true
 }
 
-func (v modelView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+func (v modelView) Jobs(after string, yield func(model.JobStatus) bool) {
 	v.model.mu.Lock()
-	all := make([]saltpeter.JobStatus, 0, len(v.model.jobs))
+	all := make([]model.JobStatus, 0, len(v.model.jobs))
 	for _, j := range v.model.jobs {
 		if j.job.Name > after {
 			status := j.status()
@@ -56,7 +56,7 @@ func (v modelView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 		}
 	}
 	v.model.mu.Unlock()
-	slices.SortFunc(all, func(a, b saltpeter.JobStatus) int { return cmp.Compare(a.Job.Name, b.Job.Name) })
+	slices.SortFunc(all, func(a, b model.JobStatus) int { return cmp.Compare(a.Job.Name, b.Job.Name) })
 	for _, status := range all {
 		if !yield(status) {
 			return
@@ -64,7 +64,7 @@ func (v modelView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	}
 }
 
-func (v modelView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+func (v modelView) Definition(d model.Digest) (*model.Job, bool) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	j, ok := v.model.defs[d]
@@ -75,13 +75,13 @@ func (v modelView) EndsRestarted() bool { return true }
 
 func (v modelView) RecordsBacklog() bool { return true }
 
-func (v modelView) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
+func (v modelView) Doubtful(after int64, yield func(*model.Run) bool) {
 	v.model.mu.Lock()
-	var all []*saltpeter.Run
+	var all []*model.Run
 	for _, num := range slices.Backward(v.model.order) {
 		r := v.model.runs[num]
 		if r.State.Final() && r.EndedMillis > after &&
-			slices.ContainsFunc(r.targets, func(t saltpeter.Target) bool { return t.Presumed }) {
+			slices.ContainsFunc(r.targets, func(t model.Target) bool { return t.Presumed }) {
 			copied := r.Run
 			all = append(all, &copied)
 		}
@@ -94,7 +94,7 @@ func (v modelView) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v modelView) Run(num uint64) (*saltpeter.Run, bool) {
+func (v modelView) Run(num uint64) (*model.Run, bool) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	r := v.model.runs[num]
@@ -105,7 +105,7 @@ func (v modelView) Run(num uint64) (*saltpeter.Run, bool) {
 	return &copied, true
 }
 
-func (v modelView) RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool) {
+func (v modelView) RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool) {
 	v.model.mu.Lock()
 	nums := slices.Clone(v.model.order)
 	v.model.mu.Unlock()
@@ -120,9 +120,9 @@ func (v modelView) RunsOfJob(name string, beforeNum uint64, yield func(*saltpete
 	}
 }
 
-func (v modelView) Unfinished(yield func(*saltpeter.Run) bool) {
+func (v modelView) Unfinished(yield func(*model.Run) bool) {
 	v.model.mu.Lock()
-	var all []*saltpeter.Run
+	var all []*model.Run
 	for _, num := range v.model.order {
 		if r := v.model.runs[num]; !r.State.Final() {
 			copied := r.Run
@@ -171,9 +171,9 @@ func dueKeys[K cmp.Ordered](times map[K]int64, millis int64, limit int) (due []K
 }
 
 // The model has no resource limits or queued runs, so the following methods return constants.
-func (modelView) Held(uint64) *saltpeter.Run { return nil }
-func (modelView) UsesOf(uint64) []string     { return nil }
-func (modelView) FindsPlace(uint64) bool     { return true }
+func (modelView) Held(uint64) *model.Run { return nil }
+func (modelView) UsesOf(uint64) []string { return nil }
+func (modelView) FindsPlace(uint64) bool { return true }
 
 func (modelView) NextLaunchEndsTargets(uint64, int64) bool { return false }
 
@@ -188,9 +188,9 @@ func (v modelView) StartBy(num uint64) (int64, string) {
 	return 0, ""
 }
 
-func (v modelView) Backs(yield func(*saltpeter.Run) bool) {
+func (v modelView) Backs(yield func(*model.Run) bool) {
 	v.model.mu.Lock()
-	var all []*saltpeter.Run
+	var all []*model.Run
 	for _, num := range v.model.order {
 		if r := v.model.runs[num]; r.Backs > 0 {
 			copied := r.Run
@@ -205,19 +205,19 @@ func (v modelView) Backs(yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v modelView) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
+func (v modelView) Target(ref model.TargetRef) (model.Target, bool) {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	r := v.model.runs[ref.Run]
 	if r == nil || int(ref.Target) >= len(r.targets) {
-		return saltpeter.Target{}, false
+		return model.Target{}, false
 	}
 	return r.targets[ref.Target], true
 }
 
-func (v modelView) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
+func (v modelView) TargetsOf(run uint64, from uint32, yield func(model.Target) bool) {
 	v.model.mu.Lock()
-	var all []saltpeter.Target
+	var all []model.Target
 	if r := v.model.runs[run]; r != nil && int(from) < len(r.targets) {
 		all = slices.Clone(r.targets[from:])
 	}
@@ -229,7 +229,7 @@ func (v modelView) TargetsOf(run uint64, from uint32, yield func(saltpeter.Targe
 	}
 }
 
-func (v modelView) Keeps(job *saltpeter.Job, _ int64) bool {
+func (v modelView) Keeps(job *model.Job, _ int64) bool {
 	v.model.mu.Lock()
 	defer v.model.mu.Unlock()
 	j := v.model.jobs[job.Name]

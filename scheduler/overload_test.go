@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // busyFleet has the wrappers of a leader that can grant 20 starts a second, and lacks CPU while it does.
@@ -30,7 +30,7 @@ type busyFleet struct {
 }
 
 // runBusyFleet leads for a while.
-func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration, jobs ...*saltpeter.Job) *busyFleet {
+func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration, jobs ...*model.Job) *busyFleet {
 	f := &busyFleet{
 		harness: newHarness(t), hasStandbys: hasStandbys, cpu: make(chan struct{}, 1), started: map[string][]string{},
 		idleSince: map[string]time.Time{},
@@ -38,7 +38,7 @@ func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration,
 	ctx, cancel := context.WithCancel(t.Context())
 	f.sched.options.Waiters = busyStandbys{f, ctx.Done()}
 	f.launcher.uncertain = true
-	f.launcher.onPublish = func(launch *saltpeter.Launch) {
+	f.launcher.onPublish = func(launch *model.Launch) {
 		f.newWrappers.Add(int64(len(launch.Machines)))
 		f.startWrappers(ctx.Done(), launch)
 	}
@@ -59,7 +59,7 @@ func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration,
 	return f
 }
 
-func newJobDueAt(name, seconds string) *saltpeter.Job {
+func newJobDueAt(name, seconds string) *model.Job {
 	job := newTestJob(name)
 	job.Schedule.Sec = seconds
 	job.Schedule.Min = "0"
@@ -83,7 +83,7 @@ func (s busyStandbys) Renew(_ context.Context, _ string, machines []string) {
 	s.restartIdleTimeouts(machines)
 }
 
-func (s busyStandbys) Hand(_ context.Context, _ string, launch *saltpeter.Launch, _ saltpeter.LaunchedRun) []uint32 {
+func (s busyStandbys) Hand(_ context.Context, _ string, launch *model.Launch, _ model.LaunchedRun) []uint32 {
 	s.restartIdleTimeouts(launch.Machines)
 	s.count(len(launch.Targets), 0)
 	s.startWrappers(s.stopped, launch)
@@ -113,10 +113,10 @@ func (f *busyFleet) count(inFlight, requests int) {
 	f.requests += requests
 }
 
-func (f *busyFleet) startWrappers(stopped <-chan struct{}, launch *saltpeter.Launch) {
+func (f *busyFleet) startWrappers(stopped <-chan struct{}, launch *model.Launch) {
 	for i, machine := range launch.Machines {
 		f.wrappers.Go(func() {
-			defer f.awaitTurn(saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]})()
+			defer f.awaitTurn(model.TargetRef{Run: launch.Run, Target: launch.Targets[i]})()
 			defer f.count(-1, 0)
 			select {
 			case f.cpu <- struct{}{}:
@@ -134,12 +134,12 @@ func (f *busyFleet) startWrappers(stopped <-chan struct{}, launch *saltpeter.Lau
 	}
 }
 
-func (f *busyFleet) awaitTurn(ref saltpeter.TargetRef) (done func()) {
+func (f *busyFleet) awaitTurn(ref model.TargetRef) (done func()) {
 	for delay := time.Duration(0); done == nil; {
 		time.Sleep(delay)
 		f.count(0, 1)
 		f.sched.Contact(ref)
-		done, delay = f.sched.Admit(context.Background(), &saltpeter.GrantRequest{Ref: ref})
+		done, delay = f.sched.Admit(context.Background(), &model.GrantRequest{Ref: ref})
 	}
 	if !f.hasStandbys {
 		f.count(1, 0)
@@ -160,7 +160,7 @@ func TestOverloadOnlyDelays(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var jobs []*saltpeter.Job
+				var jobs []*model.Job
 				for i := range 10 {
 					jobs = append(jobs, newJobDueAt(fmt.Sprint("j", i), "1"))
 				}
@@ -187,7 +187,7 @@ func TestOverloadOnlyDelays(t *testing.T) {
 // The last machines get their first launch after more than six minutes.
 func TestQueuedMachinesKeepTheirWrappers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var jobs []*saltpeter.Job
+		var jobs []*model.Job
 		for i := range 20 {
 			jobs = append(jobs, newJobDueAt(fmt.Sprint("j", i), "1"))
 		}
@@ -207,7 +207,7 @@ func TestQueuedHandshakesSlowSaltButNeverStopIt(t *testing.T) {
 		defer h.depose()
 		var published sync.Map
 		h.launcher.uncertain = true
-		h.launcher.onPublish = func(launch *saltpeter.Launch) {
+		h.launcher.onPublish = func(launch *model.Launch) {
 			for _, machine := range launch.Machines {
 				published.Store(machine, true)
 			}
@@ -340,8 +340,8 @@ func (l *slowLog) count(change int) {
 }
 
 func (l *slowLog) SetTargetsAndLaunch(
-	ctx context.Context, num uint64, machines []saltpeter.ResolvedMachine,
-) (*saltpeter.Launch, error) {
+	ctx context.Context, num uint64, machines []model.ResolvedMachine,
+) (*model.Launch, error) {
 	l.count(1)
 	defer l.count(-1)
 	l.cpu <- struct{}{}

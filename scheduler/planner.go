@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // The planner decides which jobs are due. A tick is a scheduled time of a job, in Unix seconds. A claim is a request to
@@ -42,16 +42,16 @@ func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*
 
 // planDueClaims returns claims for the scheduled times that are due. A claim asks the cluster to run or skip a job at
 // such a time. If hasLauncher is false, nothing can run, so every claim asks to skip the job.
-func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
+func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []model.Claim {
 	if !hasLauncher {
-		return p.planClaims(now, saltpeter.SkipNoLauncher)
+		return p.planClaims(now, model.SkipNoLauncher)
 	}
 	return p.planClaims(now, noForcedSkip)
 }
 
 // noForcedSkip tells planClaims to schedule jobs normally, instead of skipping every run. It is a value for the
 // forcedSkip argument. A run that is too far overdue is still skipped.
-const noForcedSkip saltpeter.SkipReason = 0
+const noForcedSkip model.SkipReason = 0
 
 // planClaims returns claims for the scheduled times that are due, oldest first. A claim is a request to run or skip a
 // job. The method also advances each job's schedule past those times.
@@ -60,8 +60,8 @@ const noForcedSkip saltpeter.SkipReason = 0
 //
 // More claims may remain after one call. The caller must pass the outcome of the claims to applyClaimResults, and then
 // call planClaims again.
-func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason) []saltpeter.Claim {
-	var claims []saltpeter.Claim
+func (p *tickPlanner) planClaims(now time.Time, forcedSkip model.SkipReason) []model.Claim {
+	var claims []model.Claim
 	skipsLeft := maxSkippedTicksPerPlan
 	for len(claims) < maxClaimsPerPlan && skipsLeft > 0 {
 		j, ok := p.heap.peek()
@@ -70,7 +70,7 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 		}
 
 		// A claim either runs one tick or skips a range of ticks.
-		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
+		claim := model.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
 		cutoff := j.missedTickCutoff(now)
 		if j.replaces {
 			cutoff = j.extendCutoffToReplacedTicks(cutoff, now)
@@ -78,15 +78,15 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 		staysInHeap := false
 		switch {
 		case j.nextTick <= cutoff:
-			claim.Skip = saltpeter.SkipMissed
+			claim.Skip = model.SkipMissed
 			j.addSkippedTicksToClaim(&claim, cutoff, skipsLeft)
 		case forcedSkip != noForcedSkip:
 			claim.Skip = forcedSkip
 			j.addSkippedTicksToClaim(&claim, now.Unix(), skipsLeft)
 		default:
-			claim.Cause = saltpeter.CauseTick
+			claim.Cause = model.CauseTick
 			if isOverdue(j.nextTick, now) {
-				claim.Cause = saltpeter.CauseMisfire
+				claim.Cause = model.CauseMisfire
 			}
 			staysInHeap = j.advanceToNextTick()
 		}
@@ -111,11 +111,11 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 //
 // The method starts no runs. The scheduler learns of new runs through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
-	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
+	view View, claims []model.Claim, results []model.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
 	for i, result := range results {
 		switch result.Outcome {
-		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
+		case model.ClaimRun, model.ClaimSkipped:
 			// planClaims took the job out of the heap if it skipped a range of ticks. Put it back.
 			if claims[i].Count > 0 {
 				p.reloadJob(view, claims[i].Job, onBadSchedule)
@@ -137,7 +137,7 @@ func (p *tickPlanner) applyClaimResults(
 func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (highestMark int64) {
 	p.generation++
 	const fromFirstJob = ""
-	view.Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
+	view.Jobs(fromFirstJob, func(status model.JobStatus) bool {
 		highestMark = max(highestMark, status.Mark)
 		p.loadJobIfChanged(status, onBadSchedule)
 		return true
@@ -164,7 +164,7 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 
 // loadJobIfChanged refreshes the planner's copy of a job if the job's definition or status.Mark has changed. Mark is
 // the time up to which the job's schedule has been processed.
-func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+func (p *tickPlanner) loadJobIfChanged(status model.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
 	if unchanged {
@@ -175,7 +175,7 @@ func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule
 }
 
 // setJob adds or updates the planner's copy of a job, and schedules the job.
-func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+func (p *tickPlanner) setJob(status model.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	if j == nil {
 		j = &jobScheduleState{name: status.Job.Name, rank: p.nextRank, heapIndex: notInHeap}
@@ -193,7 +193,7 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	j.digest = status.Digest
 	j.mark = status.Mark
 	j.misfireGrace = status.Job.MisfireGrace
-	j.replaces = status.Job.Queue == saltpeter.QueueReplace
+	j.replaces = status.Job.Queue == model.QueueReplace
 	p.queueJobByNextTick(j)
 }
 
@@ -254,7 +254,7 @@ func (p *tickPlanner) takeTicksToPrefetch(nowUnix, horizonUnix int64) (ticks []*
 // jobScheduleState is the planner's state for one active job.
 type jobScheduleState struct {
 	name         string
-	digest       saltpeter.Digest
+	digest       model.Digest
 	schedule     *cronexpr.Schedule
 	misfireGrace time.Duration // missed ticks are still run up to this age
 	replaces     bool          // a start kills the job's earlier commands
@@ -317,7 +317,7 @@ func isOverdue(tick int64, now time.Time) bool { return now.Sub(time.Unix(tick, 
 // is a request to record those times as skipped.
 //
 // The method adds times up to and including lastUnix. It stops early if claim.Count reaches maxTicks.
-func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
+func (j *jobScheduleState) addSkippedTicksToClaim(claim *model.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {
 		claim.Last = j.nextTick

@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // timeAfterTick returns the time that is millis milliseconds after tick.
 func timeAfterTick(tick int64, millis int64) time.Time { return time.Unix(tick, millis*1e6) }
 
 // newSyncedPlanner returns a planner that has loaded the model's jobs.
-func newSyncedPlanner(t testing.TB, m *model) *tickPlanner {
+func newSyncedPlanner(t testing.TB, m *stateModel) *tickPlanner {
 	p := newTickPlanner()
 	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	return p
@@ -87,8 +87,8 @@ func TestPlanStartsOnlyNewestOverdueTickOfReplacingJob(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			j := newTestJob("j")
-			j.Schedule.Year, j.MisfireGrace, j.Queue = "2026", test.grace, saltpeter.QueueReplace
-			planAfter := func(mark int64) []saltpeter.Claim {
+			j.Schedule.Year, j.MisfireGrace, j.Queue = "2026", test.grace, model.QueueReplace
+			planAfter := func(mark int64) []model.Claim {
 				m := newModel(time.Now)
 				m.putJob(j, mark)
 				return newSyncedPlanner(t, m).planDueClaims(time.Unix(tick, 0).Add(test.late), true)
@@ -140,13 +140,13 @@ func TestPlanOrder(t *testing.T) {
 }
 
 // acceptClaims simulates the state machine accepting all claims, and passes the results to the planner.
-func acceptClaims(t *testing.T, p *tickPlanner, m *model, claims []saltpeter.Claim) {
+func acceptClaims(t *testing.T, p *tickPlanner, m *stateModel, claims []model.Claim) {
 	t.Helper()
-	results := make([]saltpeter.ClaimResult, len(claims))
+	results := make([]model.ClaimResult, len(claims))
 	for i, c := range claims {
-		results[i] = saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun}
+		results[i] = model.ClaimResult{Outcome: model.ClaimRun}
 		if c.Skip != 0 {
-			results[i] = saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: c.Skip}
+			results[i] = model.ClaimResult{Outcome: model.ClaimSkipped, Skip: c.Skip}
 		}
 		m.jobs[c.Job].mark = max(c.Tick, c.Last)
 	}
@@ -155,7 +155,7 @@ func acceptClaims(t *testing.T, p *tickPlanner, m *model, claims []saltpeter.Cla
 	}
 }
 
-func skipName(r saltpeter.SkipReason) string {
+func skipName(r model.SkipReason) string {
 	if r == 0 {
 		return ""
 	}
@@ -277,8 +277,8 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 
 // After each kind of rejection, the planner continues from the job's status in the replicated state.
 func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
-	for _, outcome := range []saltpeter.ClaimOutcome{
-		saltpeter.ClaimDecided, saltpeter.ClaimStale, saltpeter.ClaimEarly,
+	for _, outcome := range []model.ClaimOutcome{
+		model.ClaimDecided, model.ClaimStale, model.ClaimEarly,
 	} {
 		m := newModel(time.Now)
 		j := newTestJob("j")
@@ -292,17 +292,17 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 
 		var want int64
 		switch outcome {
-		case saltpeter.ClaimDecided: // a maintenance window was canceled in the meantime
+		case model.ClaimDecided: // a maintenance window was canceled in the meantime
 			m.jobs["j"].mark, want = 1270, 1320
-		case saltpeter.ClaimStale: // the job's definition changed
+		case model.ClaimStale: // the job's definition changed
 			j := newTestJob("j")
 			j.Schedule.Sec = "7"
 			m.putJob(j, 1259)
 			want = 1267
-		case saltpeter.ClaimEarly: // the tick remains undecided
+		case model.ClaimEarly: // the tick remains undecided
 			want = 1200
 		}
-		results := []saltpeter.ClaimResult{{Outcome: outcome}, {Outcome: outcome}}
+		results := []model.ClaimResult{{Outcome: outcome}, {Outcome: outcome}}
 		if !p.applyClaimResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 			t.Errorf("outcome %d did not trigger a new plan", outcome)
 		}
@@ -316,7 +316,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	p := newSyncedPlanner(t, m)
 	claims := p.planDueClaims(timeAfterTick(1200, 0), true)
 	delete(m.jobs, "j")
-	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}},
+	p.applyClaimResults(modelView{m}, claims, []model.ClaimResult{{Outcome: model.ClaimStale}},
 		failOnBadSchedule(t))
 	if _, _, ok := p.nextDueTick(); ok || len(p.jobs) > 0 {
 		t.Error("a deleted job is still planned")
@@ -334,7 +334,7 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 		t.Fatalf("claims = %+v, want one that covers several ticks", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
-	p.applyClaimResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
+	p.applyClaimResults(modelView{m}, claims, []model.ClaimResult{{Outcome: model.ClaimRun, Run: 7}},
 		failOnBadSchedule(t))
 	rest := p.planDueClaims(timeAfterTick(1400, 0), true)
 	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||

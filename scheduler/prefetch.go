@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Asking Salt for a job's machines and starting wrappers on them takes time. To start jobs punctually, the leader does
@@ -39,10 +39,10 @@ const (
 // This is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
 	leader      *leaderTermState
-	upcoming    *inbox[*upcomingTick]  // ticks to prepare for
-	unconfirmed *inbox[*saltpeter.Job] // jobs whose launches need confirmations
-	semaphore   chan struct{}          // enforces maxConcurrentPrefetches
-	hadRuns     bool                   // some job had run before this term
+	upcoming    *inbox[*upcomingTick] // ticks to prepare for
+	unconfirmed *inbox[*model.Job]    // jobs whose launches need confirmations
+	semaphore   chan struct{}         // enforces maxConcurrentPrefetches
+	hadRuns     bool                  // some job had run before this term
 
 	freshMatches singleflight.Group // by prefetchKey
 
@@ -57,13 +57,13 @@ type targetPrefetcher struct {
 
 // upcomingTick is a scheduled time of a job that will be due soon.
 type upcomingTick struct {
-	digest saltpeter.Digest // identifies the job's definition
-	tick   int64            // in Unix seconds
+	digest model.Digest // identifies the job's definition
+	tick   int64        // in Unix seconds
 }
 
 func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 	hadRuns := false
-	l.state.View().Jobs("", func(job saltpeter.JobStatus) bool {
+	l.state.View().Jobs("", func(job model.JobStatus) bool {
 		hadRuns = job.LastRun != nil
 		return !hadRuns
 	})
@@ -71,7 +71,7 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 		hadRuns:     hadRuns,
 		leader:      l,
 		upcoming:    newInbox[*upcomingTick](),
-		unconfirmed: newInbox[*saltpeter.Job](),
+		unconfirmed: newInbox[*model.Job](),
 		semaphore:   make(chan struct{}, maxConcurrentPrefetches),
 		matches:     make(map[string]*targetMatchCacheEntry),
 		backoffs:    make(map[standbyWrapperKey]*standbyStartBackoff),
@@ -120,7 +120,7 @@ type targetPrefetchTask struct {
 	queuedAt time.Time // when the task began to wait for its turn to match
 	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
 	// for jobs that can't use standby wrappers.
-	jobs map[string]*saltpeter.Job
+	jobs map[string]*model.Job
 }
 
 // groupIntoTasks groups the jobs that are due soon into one task per prefetchKey. It omits jobs that
@@ -154,7 +154,7 @@ func (p *targetPrefetcher) groupIntoTasks(due []*upcomingTick) map[prefetchKey]*
 		key := p.keyOf(settings, job)
 		task := tasks[key]
 		if task == nil {
-			task = &targetPrefetchTask{prefetchKey: key, due: dueAt, jobs: make(map[string]*saltpeter.Job)}
+			task = &targetPrefetchTask{prefetchKey: key, due: dueAt, jobs: make(map[string]*model.Job)}
 			tasks[key] = task
 		}
 		task.jobNames = append(task.jobNames, job.Name)

@@ -6,15 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // plannerSim is the simulation for the planner's property test. It has a model state machine, a wall clock, and a new
 // planner for each leadership. For each job, it computes by brute force which ticks must be decided.
 type plannerSim struct {
 	t       *rapid.T
-	model   *model
+	model   *stateModel
 	now     time.Time
 	planner *tickPlanner
 	jobs    map[string]*tickOracle
@@ -114,13 +115,13 @@ func (s *plannerSim) claimDue(t *rapid.T, fault string) {
 	}
 }
 
-func (s *plannerSim) claim(t *rapid.T, claims []saltpeter.Claim) []saltpeter.ClaimResult {
+func (s *plannerSim) claim(t *rapid.T, claims []model.Claim) []model.ClaimResult {
 	results, err := memoryState{s.model, s.model.term}.Claim(t.Context(), claims)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range results {
-		if r.Outcome == saltpeter.ClaimEarly {
+		if r.Outcome == model.ClaimEarly {
 			t.Fatalf("claimed before its tick: %+v at %s", claims[i], s.now)
 		}
 	}
@@ -128,13 +129,13 @@ func (s *plannerSim) claim(t *rapid.T, claims []saltpeter.Claim) []saltpeter.Cla
 }
 
 // checkAges checks that each claim is classified correctly for its age, as on time, caught up or missed.
-func (s *plannerSim) checkAges(t *rapid.T, claims []saltpeter.Claim) {
+func (s *plannerSim) checkAges(t *rapid.T, claims []model.Claim) {
 	for _, c := range claims {
 		oracle := s.jobs[c.Job]
 		for _, tick := range []int64{c.Tick, max(c.Tick, c.Last)} {
 			age := s.now.Sub(time.Unix(tick, 0))
 			missed := age > 2*time.Second && age >= oracle.grace
-			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) ||
+			if age < 0 || missed != (c.Skip == model.SkipMissed) ||
 				(!missed && (c.Cause == "misfire") != (age > 2*time.Second)) {
 				t.Fatalf("claim %+v has the wrong skip or cause for age %s and grace %s", c, age, oracle.grace)
 			}

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A launch is a request to start a wrapper on each machine of a batch, and to publish a launch is to send it. Salt
@@ -21,16 +21,16 @@ import (
 // when no machine still needs a wrapper, or when the start deadline has passed.
 type launchPublisher struct {
 	controller *runController
-	launch     *saltpeter.Launch
-	job        *saltpeter.Job
+	launch     *model.Launch
+	job        *model.Job
 	batch      *watchedLaunchBatch
 	settler    optional.DisputeSettler // nil if the job can have no disputes
 	cancel     context.CancelFunc      // nil until start is called
 	running    sync.WaitGroup
 
-	held           *inbox[*saltpeter.Launch] // the machines that await Salt
-	standbyTickets atomic.Int32              // parts of the launch that queue for standby wrappers
-	isTakenOver    bool                      // an earlier leader has committed the launch
+	held           *inbox[*model.Launch] // the machines that await Salt
+	standbyTickets atomic.Int32          // parts of the launch that queue for standby wrappers
+	isTakenOver    bool                  // an earlier leader has committed the launch
 }
 
 func (p *launchPublisher) start(ctx context.Context) {
@@ -62,7 +62,7 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 }
 
 // queuePart queues a part of the launch, which may be nil, for its standby wrappers or else for the launcher.
-func (p *launchPublisher) queuePart(ctx context.Context, wg *sync.WaitGroup, part *saltpeter.Launch) {
+func (p *launchPublisher) queuePart(ctx context.Context, wg *sync.WaitGroup, part *model.Launch) {
 	withStandby, rest := p.splitByStandby(ctx, part)
 	p.queueForStandbys(ctx, wg, withStandby)
 	p.holdForSalt(rest)
@@ -77,7 +77,7 @@ var resendDelayFactors = [...]time.Duration{1, 2, 4}
 //
 // It retries failed attempts until the start window ends. If a machine was reached but its wrapper doesn't connect, the
 // request is resent a few times. onPublished is called after each attempt, and at the end.
-func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch, onPublished func()) {
+func (p *launchPublisher) publishWithRetry(ctx context.Context, part *model.Launch, onPublished func()) {
 	defer onPublished()
 	p.waitForMachineCapacity(ctx)
 
@@ -110,7 +110,7 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			resends = 0
 		}
 
-		_, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
+		_, isPartialFailure := errors.AsType[model.UnreachedError](err)
 		reachedAny := err == nil || isPartialFailure
 		p.recordPublishOutcome(reachedAny)
 		mayResend := !guaranteed && resends != len(resendDelayFactors)
@@ -182,7 +182,7 @@ func needsThrottling(launcher Launcher) bool {
 // publishOnce makes one attempt to send a launch to its machines. It also reports whether the launcher guarantees
 // delivery.
 func (p *launchPublisher) publishOnce(
-	ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch,
+	ctx context.Context, settings *model.Settings, launch *model.Launch,
 ) (guaranteed bool, err error) {
 	leader := p.controller.leader
 	launcher := leader.launcherFor(settings)
@@ -199,14 +199,14 @@ func (p *launchPublisher) publishOnce(
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
 
 	// Some failures are permanent for certain machines. Record those, and return only errors that are worth a retry.
-	if unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err); ok {
-		leader.silence.recordLaunchFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
+	if unstarted, ok := errors.AsType[*model.UnstartedError](err); ok {
+		leader.silence.recordLaunchFailures(launch.ID, model.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest // the temporary error of the other machines, or nil
 	}
 	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
-		leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
+		leader.silence.recordLaunchFailures(launch.ID, model.Unreachable, unknown.Unknown(), leader.clock.now())
 		if departed, ok := unknown.(departedMachinesError); ok {
-			leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unmatched, departed.Departed(), leader.clock.now())
+			leader.silence.recordLaunchFailures(launch.ID, model.Unmatched, departed.Departed(), leader.clock.now())
 		}
 		err = nil // the launch was sent to all other machines
 	}
@@ -218,16 +218,16 @@ func (p *launchPublisher) publishOnce(
 
 // publishTimeout returns the timeout for one attempt to send a launch. It is a third of the time allowed for starting,
 // which leaves time for another attempt.
-func publishTimeout(settings *saltpeter.Settings) time.Duration { return settings.StartWindow / 3 }
+func publishTimeout(settings *model.Settings) time.Duration { return settings.StartWindow / 3 }
 
 // keepTargetsAwaitingWrapper returns a copy of a launch with only the targets whose wrapper has yet to make contact. It
 // returns nil if there are no such targets. The copy keeps the launch's ID.
-func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *saltpeter.Launch {
+func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *model.Launch) *model.Launch {
 	view := p.controller.leader.state.View()
 	needsNone := p.controller.leader.silence.targetsNeedingNoWrapper(launch)
 	remaining := filterLaunch(launch, func(target uint32) bool {
-		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
-		return ok && !needsNone[target] && t.State == saltpeter.Launched
+		t, ok := view.Target(model.TargetRef{Run: p.launch.Run, Target: target})
+		return ok && !needsNone[target] && t.State == model.Launched
 	})
 	if len(remaining.Targets) == 0 {
 		return nil
@@ -238,7 +238,7 @@ func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *
 // withoutBusyMachines returns a copy of the launch without the busy machines. A machine is busy if it has received this
 // launch but is still processing earlier launches. Resending to such a machine could start a second wrapper there, and
 // add to its load.
-func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
+func (p *launchPublisher) withoutBusyMachines(launch *model.Launch) *model.Launch {
 	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })
 	// AllMatched lets the launcher send to the job's whole target expression, which would include the busy machines.
@@ -248,7 +248,7 @@ func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpet
 
 // filterLaunch returns a copy of the launch with only the targets for which keep returns true. The keep callback
 // receives each target's index in the run. The parallel lists Targets and Machines are filtered together.
-func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *saltpeter.Launch {
+func filterLaunch(launch *model.Launch, keep func(target uint32) bool) *model.Launch {
 	part := emptyPartOf(launch)
 	for i, target := range launch.Targets {
 		if keep(target) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. Call it before
@@ -16,15 +16,15 @@ import (
 // If a deleted or rescheduled job was due while there was no leader, those runs are skipped. Lead handles the overdue
 // runs of all other jobs.
 func (s *Scheduler) ApplyConfigBeforeLead(
-	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
+	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (model.Schedule, bool),
 ) error {
 	state := s.options.State(term)
 	now := s.options.Wall()
-	isChanged := func(job *saltpeter.Job) bool {
+	isChanged := func(job *model.Job) bool {
 		schedule, exists := newSchedule(job.Name)
 		return !exists || schedule != job.Schedule
 	}
-	if err := s.skipOverdueTicks(ctx, state, now, saltpeter.SkipChanged, isChanged); err != nil {
+	if err := s.skipOverdueTicks(ctx, state, now, model.SkipChanged, isChanged); err != nil {
 		return err
 	}
 	if err := state.ApplyConfig(ctx, candidate, now); err != nil {
@@ -38,19 +38,19 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 
 // SkipBeforeRecovery records the overdue starts of all jobs, which a recovery is about to drop. It needs Rules8.
 func (s *Scheduler) SkipBeforeRecovery(ctx context.Context, term uint64) error {
-	all := func(*saltpeter.Job) bool { return true }
-	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.Wall(), saltpeter.SkipRecovered, all)
+	all := func(*model.Job) bool { return true }
+	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.Wall(), model.SkipRecovered, all)
 }
 
 // skipOverdueTicks records each overdue scheduled time of the selected jobs as skipped.
 func (s *Scheduler) skipOverdueTicks(
-	ctx context.Context, state ReplicatedState, now time.Time, reason saltpeter.SkipReason,
-	isSelected func(*saltpeter.Job) bool,
+	ctx context.Context, state ReplicatedState, now time.Time, reason model.SkipReason,
+	isSelected func(*model.Job) bool,
 ) error {
 	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
 
 	planner := newTickPlanner()
-	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	state.View().Jobs("", func(status model.JobStatus) bool {
 		if isSelected(status.Job) {
 			planner.loadJobIfChanged(status, logBadSchedule)
 		}
@@ -64,7 +64,7 @@ func (s *Scheduler) skipOverdueTicks(
 		if len(claims) == 0 {
 			return nil
 		}
-		if reason == saltpeter.SkipRecovered { // they may have started, so none counts as missed
+		if reason == model.SkipRecovered { // they may have started, so none counts as missed
 			for i := range claims {
 				claims[i].Skip = reason
 			}
@@ -85,17 +85,17 @@ func (s *Scheduler) skipOverdueTicks(
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while there was no leader"
 	view := state.View()
-	view.Unfinished(func(run *saltpeter.Run) bool {
+	view.Unfinished(func(run *model.Run) bool {
 		// A run of "spctl exec" has no job in the configuration, but was not deleted.
-		if exists(run.Job) || run.Cause == saltpeter.CauseExec {
+		if exists(run.Job) || run.Cause == model.CauseExec {
 			return true
 		}
-		if run.State == saltpeter.RunClaimed { // the run has no targets yet
-			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
+		if run.State == model.RunClaimed { // the run has no targets yet
+			err = state.EndRun(ctx, run.Num, model.RunNoTargets, reason)
 			return err == nil
 		}
 		// End the targets that are still Waiting or Launched as NotStarted.
-		ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched)
+		ends := buildNotStartedOutcomes(view, run.Num, reason, model.Waiting, model.Launched)
 		if len(ends) > 0 {
 			err = state.EndTargets(ctx, run.Num, ends)
 		}

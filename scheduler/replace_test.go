@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // After downtime, due ticks are caught up with the new configuration. Ticks of deleted or rescheduled jobs are recorded
@@ -24,14 +24,14 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 		now := time.Now().Unix()
 		moved, corrected := newTestJob("moved"), newTestJob("corrected")
 		moved.Schedule.Sec, corrected.Command = "30", "new"
-		newSchedules := map[string]saltpeter.Schedule{
+		newSchedules := map[string]model.Schedule{
 			"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": newTestJob("stays").Schedule,
 		}
 		h.model.term = 1
 		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, func() {
 			h.model.putJob(moved, now)
 			h.model.putJob(corrected, now)
-		}, func(job string) (saltpeter.Schedule, bool) { schedule, ok := newSchedules[job]; return schedule, ok })
+		}, func(job string) (model.Schedule, bool) { schedule, ok := newSchedules[job]; return schedule, ok })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,15 +43,15 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 		defer h.model.mu.Unlock()
 		for name, want := range map[string]struct {
 			runs  int
-			skips []saltpeter.SkipReason
+			skips []model.SkipReason
 		}{
-			"deleted":   {0, []saltpeter.SkipReason{saltpeter.SkipMissed, saltpeter.SkipChanged}},
-			"moved":     {0, []saltpeter.SkipReason{saltpeter.SkipMissed, saltpeter.SkipChanged}},
-			"stays":     {1, []saltpeter.SkipReason{saltpeter.SkipMissed}},
-			"corrected": {1, []saltpeter.SkipReason{saltpeter.SkipMissed}},
+			"deleted":   {0, []model.SkipReason{model.SkipMissed, model.SkipChanged}},
+			"moved":     {0, []model.SkipReason{model.SkipMissed, model.SkipChanged}},
+			"stays":     {1, []model.SkipReason{model.SkipMissed}},
+			"corrected": {1, []model.SkipReason{model.SkipMissed}},
 		} {
 			j, ticks := h.model.jobs[name], uint64(0)
-			var got []saltpeter.SkipReason
+			var got []model.SkipReason
 			for _, skip := range j.skips {
 				got, ticks = append(got, skip.Reason), ticks+skip.Count
 			}
@@ -76,20 +76,20 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 		defer h.depose()
 		h.model.term = 1
 		state, runs := h.sched.options.State(1), map[string]uint64{}
-		for _, name := range []string{"claimed", "rollout", "stays", saltpeter.ExecJob} {
+		for _, name := range []string{"claimed", "rollout", "stays", model.ExecJob} {
 			job := newTestJob(name)
 			job.Batch.Size = 1
 			h.model.putJob(job, time.Now().Unix())
 			h.model.mu.Lock()
-			runs[name] = h.model.createRun(h.model.jobs[name], time.Now().Unix(), saltpeter.CauseTick)
-			if name == saltpeter.ExecJob {
-				h.model.runs[runs[name]].Cause = saltpeter.CauseExec
+			runs[name] = h.model.createRun(h.model.jobs[name], time.Now().Unix(), model.CauseTick)
+			if name == model.ExecJob {
+				h.model.runs[runs[name]].Cause = model.CauseExec
 			}
 			h.model.mu.Unlock()
 			if name == "claimed" {
 				continue
 			}
-			machines := []saltpeter.ResolvedMachine{{Machine: "a", Up: true}, {Machine: "b", Up: true}}
+			machines := []model.ResolvedMachine{{Machine: "a", Up: true}, {Machine: "b", Up: true}}
 			if err := state.SetTargets(t.Context(), runs[name], machines); err != nil {
 				t.Fatal(err)
 			}
@@ -100,7 +100,7 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 			}
 		}
 
-		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) {
+		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, nil, func(job string) (model.Schedule, bool) {
 			return newTestJob("stays").Schedule, job == "stays"
 		})
 		if err != nil {
@@ -108,13 +108,13 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 		}
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
-		if r := h.model.runs[runs["claimed"]]; r.State != saltpeter.RunNoTargets || r.Text == "" {
+		if r := h.model.runs[runs["claimed"]]; r.State != model.RunNoTargets || r.Text == "" {
 			t.Errorf("the claimed run is %s: %s, want RunNoTargets with a reason", r.State, r.Text)
 		}
-		for name, want := range map[string]saltpeter.TargetState{
-			"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting, saltpeter.ExecJob: saltpeter.Waiting,
+		for name, want := range map[string]model.TargetState{
+			"rollout": model.NotStarted, "stays": model.Waiting, model.ExecJob: model.Waiting,
 		} {
-			if got := h.model.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
+			if got := h.model.runs[runs[name]].targets; got[0].State != model.Granted || got[1].State != want {
 				t.Errorf("%s: a is %s, b is %s, want a granted, and b waiting only if the job remains",
 					name, got[0].State, got[1].State)
 			}

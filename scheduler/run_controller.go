@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Each unfinished run has a controller on the leader. The controller finds the run's machines (its targets), and
@@ -44,7 +44,7 @@ type runController struct {
 	firstSeen time.Duration
 	// ends queues target outcomes for the controller to propose. Its wake channel is also used to wake the controller
 	// when the run changes.
-	ends *inbox[saltpeter.TargetEnd]
+	ends *inbox[model.TargetEnd]
 	// hasHadSuspect is true once one of the run's machines has needed a ruling; see disputes.go.
 	hasHadSuspect atomic.Bool
 
@@ -53,13 +53,13 @@ type runController struct {
 	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
 	batches           []*watchedLaunchBatch // batches that are watched for silence
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
-	lastWrapperless   saltpeter.LaunchID    // launch that adoptWrapperlessLaunch can skip
+	lastWrapperless   model.LaunchID        // launch that adoptWrapperlessLaunch can skip
 	locatedAt         time.Time             // when locateNextBatch last finished
 	stopReboots       func()                // ends superviseReboots; nil if that doesn't run
 }
 
 func newRunController(l *leaderTermState, runNum uint64) *runController {
-	return &runController{leader: l, num: runNum, firstSeen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
+	return &runController{leader: l, num: runNum, firstSeen: l.clock.now(), ends: newInbox[model.TargetEnd]()}
 }
 
 // controllerStepResult specifies what a run controller does after a step.
@@ -114,13 +114,13 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	tooLateToStart, lateReason := r.leader.isTooLateToStart(view, r.num)
 
 	// A claimed run has no targets yet. It gets them unless it is queued behind an earlier run.
-	if run.State == saltpeter.RunClaimed {
+	if run.State == model.RunClaimed {
 		isQueued := view.Held(r.num) != nil
 		if !isQueued {
 			return r.resolveTargets(ctx, run, job)
 		}
 		if tooLateToStart {
-			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, lateReason)
+			err := r.leader.state.EndRun(ctx, r.num, model.RunLaunchFailed, lateReason)
 			return stepAgain, r.checkTargetsWereSet(err) // also checks proposals that end the run
 		}
 		return stepIdle, nil
@@ -145,8 +145,8 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	if ends := r.ends.drain(); len(ends) > 0 {
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	}
-	if tooLateToStart && run.Counts[saltpeter.Waiting] > 0 {
-		ends := buildNotStartedOutcomes(view, r.num, lateReason, saltpeter.Waiting)
+	if tooLateToStart && run.Counts[model.Waiting] > 0 {
+		ends := buildNotStartedOutcomes(view, r.num, lateReason, model.Waiting)
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	}
 
@@ -161,7 +161,7 @@ func (l *leaderTermState) isTooLateToStart(view View, run uint64) (isLate bool, 
 // advanceBatches moves a run through its batches of machines. It makes sure that the current batch gets started, and
 // launches the next batch when its turn comes.
 func (r *runController) advanceBatches(
-	ctx context.Context, view View, run *saltpeter.Run, job *saltpeter.Job,
+	ctx context.Context, view View, run *model.Run, job *model.Job,
 ) (controllerStepResult, error) {
 	// A job can use limited resources. Each of its machines then needs a free slot in order to start. isWaitOver
 	// is false unless a machine is waiting for a slot, and can get one now or no longer needs one.
@@ -172,7 +172,7 @@ func (r *runController) advanceBatches(
 
 	counts := &run.Counts
 	switch {
-	case counts[saltpeter.Launched] > 0:
+	case counts[model.Launched] > 0:
 		// Some machines of the current batch have no permission to start yet.
 		return r.ensureNewestBatchPublished(ctx, run, job)
 
@@ -185,7 +185,7 @@ func (r *runController) advanceBatches(
 		}
 		return stepIdle, nil
 
-	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
+	case counts[model.Granted]+counts[model.Started] > 0:
 		// The current batch is running. More machines can start only if they were waiting for a slot.
 		r.publisher.stop() // every wrapper of the batch has connected
 		r.adoptWrapperlessLaunch(ctx, run, job)
@@ -194,7 +194,7 @@ func (r *runController) advanceBatches(
 		}
 		return stepIdle, nil
 
-	case counts[saltpeter.Waiting] > 0:
+	case counts[model.Waiting] > 0:
 		// Nothing is running, and machines are waiting for their turn.
 		if usesResources() && !isWaitOver() {
 			return stepIdle, nil
@@ -230,7 +230,7 @@ func (r *runController) backOffAfterError(ctx context.Context, err error) {
 		return
 	}
 	// CodeNoLeader affects all runs and means that the leadership is about to end, so it is not logged.
-	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if model.CodeOf(err) != model.CodeNoLeader {
 		r.leader.log.Error("failed to advance run", "run", r.num, "err", err)
 	}
 
@@ -258,7 +258,7 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	if deadline == 0 || !ok {
 		return nil
 	}
-	waitingToStart := run.State == saltpeter.RunClaimed || run.Counts[saltpeter.Waiting] != 0
+	waitingToStart := run.State == model.RunClaimed || run.Counts[model.Waiting] != 0
 	if !waitingToStart {
 		return nil
 	}
@@ -276,7 +276,7 @@ func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	if run.Splay.NextMillis == 0 {
 		return nil // no machine is left
 	}
-	if run.Counts[saltpeter.Launched] > 0 {
+	if run.Counts[model.Launched] > 0 {
 		return nil // an earlier machine is still waiting for permission to start
 	}
 	remaining := time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall())
@@ -286,13 +286,13 @@ func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 // buildNotStartedOutcomes returns a NotStarted outcome for each of the run's targets that is in one of the given
 // states.
 func buildNotStartedOutcomes(
-	view View, run uint64, reason string, states ...saltpeter.TargetState,
-) (ends []saltpeter.TargetEnd) {
+	view View, run uint64, reason string, states ...model.TargetState,
+) (ends []model.TargetEnd) {
 	const firstTarget = 0
-	view.TargetsOf(run, firstTarget, func(t saltpeter.Target) bool {
+	view.TargetsOf(run, firstTarget, func(t model.Target) bool {
 		if slices.Contains(states, t.State) {
-			ends = append(ends, saltpeter.TargetEnd{
-				Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: reason,
+			ends = append(ends, model.TargetEnd{
+				Target: t.Ref.Target, From: t.State, State: model.NotStarted, Text: reason,
 			})
 		}
 		return true
@@ -301,4 +301,4 @@ func buildNotStartedOutcomes(
 }
 
 // readRun returns the run as it is now, or false if it was deleted.
-func (r *runController) readRun() (*saltpeter.Run, bool) { return r.leader.state.View().Run(r.num) }
+func (r *runController) readRun() (*model.Run, bool) { return r.leader.state.View().Run(r.num) }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // runControllerPool manages one runController goroutine for each job run that the leader must advance. It finds the
@@ -23,7 +23,7 @@ type runControllerPool struct {
 func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	start := func(run *saltpeter.Run) bool {
+	start := func(run *model.Run) bool {
 		p.startOrWakeController(ctx, &wg, run.Num)
 		return true // keep iterating
 	}
@@ -48,7 +48,7 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 
 // needsRunController reports whether the leader must keep watching the given run. That is true of every unfinished run.
 // It is also true of a finished run in which a lost machine has reconnected, because the machine may go silent again.
-func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
+func needsRunController(run *model.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
 // startOrWakeController starts the goroutine that manages the given run. If that goroutine already exists, it is woken
 // instead.
@@ -102,7 +102,7 @@ func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 
 // queueTargetOutcomes hands the final outcomes of targets to their run's controller, which proposes them to the Raft
 // log. It does nothing if the run has no controller.
-func (p *runControllerPool) queueTargetOutcomes(run uint64, outcomes []saltpeter.TargetEnd) {
+func (p *runControllerPool) queueTargetOutcomes(run uint64, outcomes []model.TargetEnd) {
 	if controller := p.find(run); controller != nil {
 		controller.ends.add(outcomes)
 	}

@@ -6,13 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // slowClaimState returns from Claim half a second after the runs exist, as if more log entries had to be applied.
 type slowClaimState struct{ ReplicatedState }
 
-func (s slowClaimState) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
+func (s slowClaimState) Claim(ctx context.Context, claims []model.Claim) ([]model.ClaimResult, error) {
 	results, err := s.ReplicatedState.Claim(ctx, claims)
 	time.Sleep(500 * time.Millisecond)
 	return results, err

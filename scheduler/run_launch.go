@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A run starts its machines in one or more batches. For each batch, the run's controller first commits a launch (a
@@ -15,7 +15,7 @@ import (
 // launchNextBatch launches the run on its next batch of machines. It commits the launch, and then begins sending it to
 // those machines.
 func (r *runController) launchNextBatch(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+	ctx context.Context, run *model.Run, job *model.Job,
 ) (controllerStepResult, error) {
 	r.publisher.stop() // does nothing if r.publisher is nil
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
@@ -31,7 +31,7 @@ func (r *runController) launchNextBatch(
 
 // nextStepAfterEmptyLaunch decides what the controller does after it tried to launch a batch and found no machines. If
 // the run has changed since runBeforeLaunch, the controller continues at once. Otherwise it waits for a change.
-func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
+func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *model.Run) controllerStepResult {
 	current, ok := r.readRun()
 	unchanged := ok && current.Counts == runBeforeLaunch.Counts // Counts is the number of targets in each state
 	if unchanged {
@@ -43,7 +43,7 @@ func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run)
 // ensureNewestBatchPublished starts sending the run's newest batch to its machines, unless this controller has already
 // done so.
 func (r *runController) ensureNewestBatchPublished(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+	ctx context.Context, run *model.Run, job *model.Job,
 ) (controllerStepResult, error) {
 	newest := len(run.Batches) - 1
 	if newest < 0 {
@@ -68,7 +68,7 @@ func (r *runController) ensureNewestBatchPublished(
 // startPublishing asks the given launch's machines to start their wrappers. It sends the request in the background, and
 // monitors the machines in case they don't respond. If the run's previous launch is still being sent, startPublishing
 // cancels the sending.
-func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
+func (r *runController) startPublishing(ctx context.Context, launch *model.Launch, job *model.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	isTakenOver := len(batch.targets) > 0
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
@@ -77,7 +77,7 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 	r.publisher.stop()
 	r.publisher = &launchPublisher{
 		controller: r, launch: launch, job: job, batch: batch, settler: r.leader.disputeSettlerFor(job),
-		held: newInbox[*saltpeter.Launch](), isTakenOver: isTakenOver,
+		held: newInbox[*model.Launch](), isTakenOver: isTakenOver,
 	}
 	r.publisher.holdSuspects()
 	r.leader.silence.setPublisher(batch, r.publisher)
@@ -90,15 +90,15 @@ func (r *runController) watchPreviousLeaderTargets(view View) {
 	r.watchingInherited = true
 
 	// Group the targets by launch. In each Launch, Machines[i] is the machine of Targets[i].
-	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
+	launches := make(map[model.LaunchID]*model.Launch)
 	const fromFirstTarget = 0
-	view.TargetsOf(r.num, fromFirstTarget, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Waiting || t.State.Final() {
+	view.TargetsOf(r.num, fromFirstTarget, func(t model.Target) bool {
+		if t.State == model.Waiting || t.State.Final() {
 			return true
 		}
 		launch := launches[t.Launch]
 		if launch == nil {
-			launch = new(saltpeter.Launch)
+			launch = new(model.Launch)
 			launches[t.Launch] = launch
 		}
 		launch.Targets = append(launch.Targets, t.Ref.Target)
@@ -117,7 +117,7 @@ func (r *runController) watchPreviousLeaderTargets(view View) {
 
 // recordSplayDeadlines tells the silence tracker when each wrapper's start delay ends. The delays come from the job's
 // splay setting, which staggers starts.
-func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *saltpeter.Job) {
+func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *model.Job) {
 	run, ok := r.readRun()
 	if job.Splay == 0 || !ok {
 		return
@@ -137,7 +137,7 @@ func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *sal
 }
 
 // getOrAddWatchedBatch returns the watchedLaunchBatch for the given launch ID, creating it if necessary.
-func (r *runController) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedLaunchBatch {
+func (r *runController) getOrAddWatchedBatch(id model.LaunchID) *watchedLaunchBatch {
 	for _, batch := range r.batches {
 		if batch.launch == id {
 			return batch

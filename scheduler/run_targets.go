@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A new run is in the state RunClaimed, and has no machines yet. Its first step is to find the machines that the job
@@ -18,7 +18,7 @@ import (
 // resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
 // matches, or if the launcher keeps failing.
 func (r *runController) resolveTargets(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+	ctx context.Context, run *model.Run, job *model.Job,
 ) (controllerStepResult, error) {
 	// A run that picks some of its machines, or splits them into batches, needs to know which machines are up.
 	settings := r.leader.state.View().Settings()
@@ -41,7 +41,7 @@ func (r *runController) resolveTargets(
 
 	// Matching takes a while. Its result, even an error, matters only if the run still needs targets.
 	current, ok := r.readRun()
-	if !ok || current.State != saltpeter.RunClaimed {
+	if !ok || current.State != model.RunClaimed {
 		return stepAgain, nil // the run was killed in the meantime
 	}
 	switch {
@@ -50,7 +50,7 @@ func (r *runController) resolveTargets(
 	case err != nil:
 		return stepAgain, r.handleResolveError(ctx, settings, run, err)
 	case len(machines)+len(left) == 0:
-		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMachinesMatchedMessage(run, job))
+		err = r.leader.state.EndRun(ctx, r.num, model.RunNoTargets, noMachinesMatchedMessage(run, job))
 		return stepAgain, r.checkTargetsWereSet(err)
 	}
 
@@ -70,7 +70,7 @@ func (r *runController) resolveTargets(
 // handleResolveError handles a failure to get the run's machines from the launcher. It either sleeps until the next
 // attempt is due, or gives up and ends the run.
 func (r *runController) handleResolveError(
-	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, resolveErr error,
+	ctx context.Context, settings *model.Settings, run *model.Run, resolveErr error,
 ) error {
 	// Retries go on for ResolveRetry, counted from when this leader first saw the run.
 	retryTimeLeft := r.firstSeen + settings.ResolveRetry - r.leader.clock.now()
@@ -84,14 +84,14 @@ func (r *runController) handleResolveError(
 	}
 
 	text := "resolve targets: " + truncatedErrorText(resolveErr)
-	err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, text)
+	err := r.leader.state.EndRun(ctx, r.num, model.RunLaunchFailed, text)
 	return r.checkTargetsWereSet(err)
 }
 
 // commitTargets records the machines as the run's targets. If possible, it also launches the first batch. left is the
 // result of findDepartedMachines.
 func (r *runController) commitTargets(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, left []string,
+	ctx context.Context, run *model.Run, job *model.Job, machines []model.ResolvedMachine, left []string,
 ) error {
 	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
 	r.watchingInherited = true
@@ -110,7 +110,7 @@ func (r *runController) commitTargets(
 	} else {
 		err = r.leader.state.SetTargets(ctx, r.num, machines)
 	}
-	if err == nil && job.Queue == saltpeter.QueueReplace {
+	if err == nil && job.Queue == model.QueueReplace {
 		// With "overlap: replace", the list may only have been used to kill an earlier run's commands. The run then
 		// still has no targets, which is not an error. It is resolved again later.
 		return nil
@@ -126,14 +126,14 @@ func (r *runController) checkTargetsWereSet(proposalErr error) error {
 	// A run that is queued behind another run can't get targets, so a conflict is expected. The run can become queued
 	// during the proposal, when a lost machine of the other run reconnects.
 	isQueued := view.Held(r.num) != nil // Held returns the run that blocks this one
-	expectedConflict := isQueued && saltpeter.CodeOf(proposalErr) == saltpeter.CodeConflict
+	expectedConflict := isQueued && model.CodeOf(proposalErr) == model.CodeConflict
 	if proposalErr != nil && !expectedConflict {
 		return proposalErr
 	}
 
 	// This error makes the controller back off, instead of querying the launcher in a tight loop.
 	current, ok := view.Run(r.num)
-	stillWithoutTargets := ok && current.State == saltpeter.RunClaimed
+	stillWithoutTargets := ok && current.State == model.RunClaimed
 	if stillWithoutTargets && !isQueued {
 		return errors.New("run is still without targets after they were set")
 	}
@@ -141,7 +141,7 @@ func (r *runController) checkTargetsWereSet(proposalErr error) error {
 }
 
 // canLaunchImmediately reports whether the run's first batch can be launched as soon as its machines are known.
-func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) bool {
+func canLaunchImmediately(view View, run *model.Run, job *model.Job) bool {
 	if !job.UseWrapper {
 		return false // such jobs go through launchWithoutWrappers
 	}
@@ -149,7 +149,7 @@ func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) boo
 	deadline, _ := view.StartBy(run.Num)
 	return job.Splay == 0 &&
 		deadline == 0 &&
-		job.Queue != saltpeter.QueueReplace &&
+		job.Queue != model.QueueReplace &&
 		len(view.UsesOf(run.Num)) == 0
 }
 
@@ -161,8 +161,8 @@ const spareCandidates = 64
 // Raft log. It applies only to jobs that run on a few of their machines (number_of_targets). Trimming does not change
 // which machines are picked.
 func trimCandidateMachines(
-	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
-) []saltpeter.ResolvedMachine {
+	view View, run *model.Run, job *model.Job, machines []model.ResolvedMachine, now time.Time,
+) []model.ResolvedMachine {
 	limit := job.NumberOfTargets + spareCandidates
 	if job.NumberOfTargets == 0 || len(machines) <= limit {
 		return machines
@@ -177,7 +177,7 @@ func trimCandidateMachines(
 	}
 
 	// Keep the first machines that are up, and some that are down.
-	var kept []saltpeter.ResolvedMachine
+	var kept []model.ResolvedMachine
 	up, down := 0, 0
 	nowMillis := now.UnixMilli()
 	for _, m := range machines {
@@ -202,18 +202,18 @@ func trimCandidateMachines(
 
 // lastMachinesMayMissTurn reports whether the run could end while some of its machines are still waiting for a limited
 // resource. The job settings "overlap: replace" and "start_within" can end a run that early.
-func (r *runController) lastMachinesMayMissTurn(job *saltpeter.Job) bool {
-	canEndEarly := job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
+func (r *runController) lastMachinesMayMissTurn(job *model.Job) bool {
+	canEndEarly := job.Queue == model.QueueReplace || job.StartWithin > 0
 	return canEndEarly && len(r.leader.state.View().UsesOf(r.num)) > 0
 }
 
 // sortMachinesInGivenOrder sorts machines into the order of the given list of names.
-func sortMachinesInGivenOrder(machines []saltpeter.ResolvedMachine, names []string) {
+func sortMachinesInGivenOrder(machines []model.ResolvedMachine, names []string) {
 	position := make(map[string]int, len(names))
 	for i, name := range names {
 		position[name] = i
 	}
-	slices.SortStableFunc(machines, func(a, b saltpeter.ResolvedMachine) int {
+	slices.SortStableFunc(machines, func(a, b model.ResolvedMachine) int {
 		return position[a.Machine] - position[b.Machine]
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // candidateView is a View of one job, in which one machine is under maintenance.
@@ -16,8 +16,8 @@ type candidateView struct {
 	inMaintenance string
 }
 
-func (v candidateView) Job(string) (saltpeter.JobStatus, bool) {
-	return saltpeter.JobStatus{Active: v.activeRuns}, true
+func (v candidateView) Job(string) (model.JobStatus, bool) {
+	return model.JobStatus{Active: v.activeRuns}, true
 }
 
 func (v candidateView) KeptFrom(machine string, _ int64) string {
@@ -48,15 +48,15 @@ func TestTrimCandidateMachines(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			var machines []saltpeter.ResolvedMachine
+			var machines []model.ResolvedMachine
 			for i := range fleet {
-				machine := saltpeter.ResolvedMachine{Machine: fmt.Sprint("m", i), Up: i >= test.firstUp}
+				machine := model.ResolvedMachine{Machine: fmt.Sprint("m", i), Up: i >= test.firstUp}
 				machines = append(machines, machine)
 			}
 			view := candidateView{activeRuns: test.activeRuns, inMaintenance: test.inMaintenance}
-			run := &saltpeter.Run{Attempt: &saltpeter.Attempt{Number: test.retry}}
-			got := trimCandidateMachines(view, run, &saltpeter.Job{NumberOfTargets: wanted}, machines, time.Now())
-			firstUp := slices.IndexFunc(got, func(m saltpeter.ResolvedMachine) bool { return m.Up })
+			run := &model.Run{Attempt: &model.Attempt{Number: test.retry}}
+			got := trimCandidateMachines(view, run, &model.Job{NumberOfTargets: wanted}, machines, time.Now())
+			firstUp := slices.IndexFunc(got, func(m model.ResolvedMachine) bool { return m.Up })
 			if len(got) != test.want || firstUp < 0 || got[firstUp] != machines[test.firstUp] {
 				t.Errorf("kept %d machines, want %d that include m%d", len(got), test.want, test.firstUp)
 			}
@@ -77,18 +77,18 @@ func (v launchConditionsView) UsesOf(uint64) []string { return v.resources }
 
 func TestCanLaunchImmediatelyOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
 	for name, test := range map[string]struct {
-		job  saltpeter.Job
+		job  model.Job
 		view launchConditionsView
 		want bool
 	}{
-		"plain job":  {job: saltpeter.Job{UseWrapper: true}, want: true},
+		"plain job":  {job: model.Job{UseWrapper: true}, want: true},
 		"no wrapper": {},
-		"splay":      {job: saltpeter.Job{UseWrapper: true, Splay: 1}},
-		"replace":    {job: saltpeter.Job{UseWrapper: true, Queue: saltpeter.QueueReplace}},
-		"deadline":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{deadline: 1}},
-		"resource":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{resources: []string{"db"}}},
+		"splay":      {job: model.Job{UseWrapper: true, Splay: 1}},
+		"replace":    {job: model.Job{UseWrapper: true, Queue: model.QueueReplace}},
+		"deadline":   {job: model.Job{UseWrapper: true}, view: launchConditionsView{deadline: 1}},
+		"resource":   {job: model.Job{UseWrapper: true}, view: launchConditionsView{resources: []string{"db"}}},
 	} {
-		if got := canLaunchImmediately(test.view, &saltpeter.Run{}, &test.job); got != test.want {
+		if got := canLaunchImmediately(test.view, &model.Run{}, &test.job); got != test.want {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
 	}

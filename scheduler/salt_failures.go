@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // This file handles a failing master while a launch takes turns. A failed publish says something only about its own
@@ -40,11 +40,11 @@ func (l *leaderTermState) isSaltQueueOverloaded(job string, wait time.Duration) 
 
 // awaitRetryTurn paces a part that has reached no machine. Otherwise all parts would go out together after an outage.
 // Like the wait for the first turn, this one doesn't count toward the start window.
-func (p *launchPublisher) awaitRetryTurn(ctx context.Context, part *saltpeter.Launch) {
+func (p *launchPublisher) awaitRetryTurn(ctx context.Context, part *model.Launch) {
 	q := p.controller.leader.saltQueue
 	q.update(func() { q.size = min(q.size, firstWindowSize) })
 	p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == notWaiting && t.isUnreached() })
-	p.takeTurns(ctx, q, part, func(turn, _ *saltpeter.Launch) {
+	p.takeTurns(ctx, q, part, func(turn, _ *model.Launch) {
 		needed := cmp.Or(p.keepTargetsAwaitingWrapper(turn), emptyPartOf(turn))
 		q.beginPublish(len(turn.Targets), len(needed.Targets))()
 	})
@@ -91,7 +91,7 @@ func (p *launchPublisher) makeLastAttempt(ctx context.Context) {
 	p.queueForStandbys(ctx, &p.running, withStandby)
 	if rest != nil {
 		reasons := leader.silence.publishFailures(rest)
-		leader.silence.recordLaunchFailures(part.ID, saltpeter.NotStarted, reasons, leader.clock.now())
+		leader.silence.recordLaunchFailures(part.ID, model.NotStarted, reasons, leader.clock.now())
 	}
 	if sleep.For(ctx, settings.SilenceToPing) {
 		p.publishWithRetry(ctx, part, func() {})
@@ -99,7 +99,7 @@ func (p *launchPublisher) makeLastAttempt(ctx context.Context) {
 }
 
 // publishFailures returns the machines of a launch that the last attempt has failed to reach, with the reasons.
-func (t *silenceTracker) publishFailures(launch *saltpeter.Launch) map[string]string {
+func (t *silenceTracker) publishFailures(launch *model.Launch) map[string]string {
 	reasons := make(map[string]string)
 	t.eachTarget(launch, func(target *watchedTarget) {
 		if target.isUnreached() && target.publishFailure != "" {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // splitFleet has two masters. Machines whose names begin with "b" are known only to the second one.
@@ -29,20 +29,20 @@ func newSplitFleet(t *testing.T, machines []string) *splitFleet {
 	h, standbys := newStandbyHarness(t, map[string]bool{})
 	f := &splitFleet{harness: h, fakeLauncher: h.launcher, standbys: standbys}
 	f.machines = machines
-	h.sched.options.Launcher = func(*saltpeter.Settings) Launcher { return f }
-	f.changeJob(func(job *saltpeter.Job) { job.Schedule = newJobDueAt("j", "1").Schedule })
+	h.sched.options.Launcher = func(*model.Settings) Launcher { return f }
+	f.changeJob(func(job *model.Job) { job.Schedule = newJobDueAt("j", "1").Schedule })
 	return f
 }
 
-func (f *splitFleet) changeJob(change func(*saltpeter.Job)) {
+func (f *splitFleet) changeJob(change func(*model.Job)) {
 	job := *f.harness.model.jobs["j"].job
 	change(&job)
 	f.harness.model.putJob(&job, time.Now().Unix())
 }
 
 // Publish waits five seconds for a master that is down, as package saltclient does.
-func (f *splitFleet) Publish(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
-	unreached := saltpeter.UnreachedError{}
+func (f *splitFleet) Publish(ctx context.Context, launch *model.Launch, _ *model.Job, _ time.Duration) error {
+	unreached := model.UnreachedError{}
 	for _, machine := range launch.Machines {
 		switch {
 		case f.areBothDown.Load() || (f.isSecondDown.Load() && strings.HasPrefix(machine, "b")):
@@ -73,7 +73,7 @@ func (f *splitFleet) Publish(ctx context.Context, launch *saltpeter.Launch, _ *s
 }
 
 // Judge confirms all machines, until they are demoted.
-func (f *splitFleet) Judge(ctx context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
+func (f *splitFleet) Judge(ctx context.Context, _ *model.Job, machines []string) ([]string, error) {
 	if f.isDemoted.Load() {
 		<-ctx.Done()
 		return nil, nil
@@ -165,7 +165,7 @@ func TestWaitForSaltIsNoOverload(t *testing.T) {
 				f.standbys.connected["c"] = true
 				f.areBothDown.Store(test.isDown)
 				f.latency = test.latency
-				f.changeJob(func(job *saltpeter.Job) {
+				f.changeJob(func(job *model.Job) {
 					job.AllowOverlap = true
 					job.Schedule.Min = "*"
 					job.Schedule.Sec = "*/10"
@@ -210,7 +210,7 @@ func TestDeadMasterDoesNotSkipGrainCheckElsewhere(t *testing.T) {
 		f := newSplitFleet(t, append(numberedNames("b%03d", 300), "c"))
 		defer f.depose()
 		f.standbys.connected["c"] = true
-		f.changeJob(func(job *saltpeter.Job) {
+		f.changeJob(func(job *model.Job) {
 			job.TargetType = "grain"
 			job.Schedule.Sec = "30"
 		})
@@ -234,7 +234,7 @@ func TestNewLeaderWatchesRunningCommandsForRestarts(t *testing.T) {
 		defer f.depose()
 		f.lead()
 		time.Sleep(2 * time.Second)
-		f.harness.model.setTargetState(1, "c-off", saltpeter.Granted)
+		f.harness.model.setTargetState(1, "c-off", model.Granted)
 		f.harness.model.applyExternal(func() ([]uint64, bool) {
 			target := &f.harness.model.runs[1].targets[0]
 			target.Won = true
@@ -246,7 +246,7 @@ func TestNewLeaderWatchesRunningCommandsForRestarts(t *testing.T) {
 		f.lead()
 		time.Sleep(45 * time.Second)
 
-		if !f.sched.current.Load().reboots.isRebootSuspected(saltpeter.TargetRef{Run: 1}) {
+		if !f.sched.current.Load().reboots.isRebootSuspected(model.TargetRef{Run: 1}) {
 			t.Error("the leader doesn't check whether the silent machine has restarted")
 		}
 	})

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Each wrapper that Salt starts costs the nodes a handshake, and competes with the wrappers that are reconnecting. So
@@ -29,11 +29,11 @@ const (
 )
 
 // holdForSalt leaves a part of the launch, which may be nil, to the launcher.
-func (p *launchPublisher) holdForSalt(part *saltpeter.Launch) {
+func (p *launchPublisher) holdForSalt(part *model.Launch) {
 	needsWrapper := func(t *watchedTarget) bool { return t.wait == notWaiting && !t.wrapperSeen && !t.isPublished }
 	if part = p.moveTargets(part, awaitsSaltTurn, needsWrapper); part != nil {
 		p.requestConfirmations(part)
-		p.held.add([]*saltpeter.Launch{part})
+		p.held.add([]*model.Launch{part})
 	}
 }
 
@@ -55,7 +55,7 @@ func (p *launchPublisher) hasTimeToWait() bool {
 func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 	leader := p.controller.leader
 	startWatching := sync.OnceFunc(func() { p.running.Go(func() { p.watchForSaltOutage(ctx) }) })
-	p.held.consume(ctx, func(parts []*saltpeter.Launch) {
+	p.held.consume(ctx, func(parts []*model.Launch) {
 		if len(parts) == 0 {
 			return
 		}
@@ -69,7 +69,7 @@ func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 		case takesTurns:
 			startWatching()
 			leader.restartIdleSaltWindow()
-			tooLate := p.takeTurns(ctx, leader.saltQueue, due, func(part, _ *saltpeter.Launch) {
+			tooLate := p.takeTurns(ctx, leader.saltQueue, due, func(part, _ *model.Launch) {
 				p.running.Go(func() { p.useSaltTurn(ctx, part) })
 			})
 			p.endWait(tooLate, awaitsSaltTurn)
@@ -96,7 +96,7 @@ func (p *launchPublisher) awaitConnectedMachines(ctx context.Context) {
 
 // keepDueForSalt returns the machines that still await Salt, or nil. It keeps holding those that are about to have a
 // usable standby wrapper.
-func (p *launchPublisher) keepDueForSalt(part *saltpeter.Launch) *saltpeter.Launch {
+func (p *launchPublisher) keepDueForSalt(part *model.Launch) *model.Launch {
 	part = p.moveTargets(part, awaitsSaltTurn, func(t *watchedTarget) bool { return t.wait == awaitsSaltTurn })
 	if part == nil {
 		return nil
@@ -113,17 +113,17 @@ func (p *launchPublisher) keepDueForSalt(part *saltpeter.Launch) *saltpeter.Laun
 }
 
 // holdAgain leaves some targets of a part for the next round, and returns the others.
-func (p *launchPublisher) holdAgain(part *saltpeter.Launch, targets []uint32) *saltpeter.Launch {
+func (p *launchPublisher) holdAgain(part *model.Launch, targets []uint32) *model.Launch {
 	isHeld := isOneOfTargets(targets)
 	if len(targets) > 0 {
-		p.held.add([]*saltpeter.Launch{filterLaunch(part, isHeld)})
+		p.held.add([]*model.Launch{filterLaunch(part, isHeld)})
 	}
 	return filterLaunch(part, func(target uint32) bool { return !isHeld(target) })
 }
 
 // useSaltTurn starts wrappers on machines that have just got their places. A machine with several launches gets one
 // standby wrapper for all of them.
-func (p *launchPublisher) useSaltTurn(ctx context.Context, part *saltpeter.Launch) {
+func (p *launchPublisher) useSaltTurn(ctx context.Context, part *model.Launch) {
 	leader := p.controller.leader
 	places := len(part.Targets)
 	var started []string
@@ -142,7 +142,7 @@ func (p *launchPublisher) useSaltTurn(ctx context.Context, part *saltpeter.Launc
 }
 
 // releaseToSalt ends the wait of the targets, and returns those that no other goroutine has taken. part may be nil.
-func (p *launchPublisher) releaseToSalt(part *saltpeter.Launch) *saltpeter.Launch {
+func (p *launchPublisher) releaseToSalt(part *model.Launch) *model.Launch {
 	released := p.moveTargets(part, notWaiting, func(t *watchedTarget) bool {
 		t.isPublished = t.isPublished || t.wait == awaitsSaltTurn
 		return t.wait == awaitsSaltTurn
@@ -152,7 +152,7 @@ func (p *launchPublisher) releaseToSalt(part *saltpeter.Launch) *saltpeter.Launc
 
 // machinesWithSeveralLaunches returns the machines of a part on which another launch awaits a wrapper too. It
 // returns each target's machine only once, so that a standby wrapper that is of no use doesn't hold it forever.
-func (t *silenceTracker) machinesWithSeveralLaunches(part *saltpeter.Launch) (machines []string) {
+func (t *silenceTracker) machinesWithSeveralLaunches(part *model.Launch) (machines []string) {
 	t.eachTarget(part, func(target *watchedTarget) {
 		awaitsWrapper := func(other *watchedTarget) bool {
 			return other != target && !other.wrapperSeen && !other.batch.wrapperless

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what the scenarios give into their files")
@@ -114,7 +114,7 @@ func runScenario(t *testing.T, text string) string {
 // harness connects a Scheduler to a model, a fake launcher and a fake wall clock.
 type harness struct {
 	t           *testing.T
-	model       *model
+	model       *stateModel
 	launcher    *fakeLauncher
 	sched       *Scheduler
 	noLauncher  atomic.Bool // simulates that no launcher is configured
@@ -131,7 +131,7 @@ func newHarness(t *testing.T) *harness {
 	h.launcher = &fakeLauncher{model: h.model, machines: []string{"a", "b"}, down: map[string]bool{}}
 	h.sched = New(Options{
 		State: func(term uint64) ReplicatedState { return memoryState{h.model, term} },
-		Launcher: func(*saltpeter.Settings) Launcher {
+		Launcher: func(*model.Settings) Launcher {
 			if h.noLauncher.Load() {
 				return nil
 			}
@@ -247,7 +247,7 @@ func (h *harness) setMachines(command string, list []string) {
 // "declined" and a reason.
 func (h *harness) addReturn(args []string) error {
 	id, err := strconv.Atoi(args[0])
-	ret := saltpeter.WrapperlessResult{
+	ret := model.WrapperlessResult{
 		Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " "),
 	}
 	if !ret.Declined {
@@ -261,9 +261,9 @@ func (h *harness) addReturn(args []string) error {
 	h.launcher.mu.Lock()
 	defer h.launcher.mu.Unlock()
 	if h.launcher.returned == nil {
-		h.launcher.returned = make(map[saltpeter.LaunchID][]saltpeter.WrapperlessResult)
+		h.launcher.returned = make(map[model.LaunchID][]model.WrapperlessResult)
 	}
-	h.launcher.returned[saltpeter.LaunchID(id)] = append(h.launcher.returned[saltpeter.LaunchID(id)], ret)
+	h.launcher.returned[model.LaunchID(id)] = append(h.launcher.returned[model.LaunchID(id)], ret)
 	return err
 }
 
@@ -277,14 +277,14 @@ func (h *harness) setFault(fault *string, args []string) {
 }
 
 // newTestJob returns a job with default settings that runs on all machines every minute.
-func newTestJob(name string) *saltpeter.Job {
-	return &saltpeter.Job{
+func newTestJob(name string) *model.Job {
+	return &model.Job{
 		Name:         name,
-		Schedule:     saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Schedule:     model.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		Targets:      []string{"*"},
 		TargetType:   "glob",
 		UseWrapper:   true,
-		Start:        saltpeter.StartClaim,
+		Start:        model.StartClaim,
 		MisfireGrace: time.Minute,
 	}
 }
@@ -306,7 +306,7 @@ func (h *harness) addJob(args []string) (err error) {
 			j.Batch.Size, err = strconv.Atoi(value)
 		case "direct":
 			j.UseWrapper = false
-			j.Start = saltpeter.StartDirect
+			j.Start = model.StartDirect
 			j.OutputLimit = 100_000
 			j.KillGrace = 10 * time.Second
 		case "splay":
@@ -421,7 +421,7 @@ func (h *harness) runEventCommand(fields []string) error {
 	for _, name := range fields[2:] {
 		switch fields[0] {
 		case "hello":
-			h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: saltpeter.LaunchID(num), Machine: name})
+			h.sched.WrapperConnected(model.WrapperInfo{Launch: model.LaunchID(num), Machine: name})
 		case "heartbeat":
 			h.sendHeartbeat(num, name)
 		case "result":
@@ -431,7 +431,7 @@ func (h *harness) runEventCommand(fields []string) error {
 				h.sched.Contact(ref)
 			}
 		default:
-			state, ok := saltpeter.ParseTargetState(fields[0])
+			state, ok := model.ParseTargetState(fields[0])
 			if !ok {
 				return errors.New("unknown command")
 			}
@@ -448,7 +448,7 @@ func (h *harness) runEventCommand(fields []string) error {
 }
 
 func (h *harness) sendHeartbeat(num uint64, name string) {
-	modelView{h.model}.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+	modelView{h.model}.TargetsOf(num, 0, func(t model.Target) bool {
 		if t.Machine == name {
 			h.sched.Contact(t.Ref)
 		}

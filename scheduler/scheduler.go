@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // ClockComparer compares this node's wall clock with the clocks of the other nodes.
@@ -27,7 +27,7 @@ type Options struct {
 	State func(term uint64) ReplicatedState
 	// Launcher returns the launcher that the settings select, or nil if there is none. It is called often and must be
 	// fast.
-	Launcher func(*saltpeter.Settings) Launcher
+	Launcher func(*model.Settings) Launcher
 	// Waiters gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
 	// is used only if the launcher is a [Prestarter] and the settings allow standby wrappers.
 	Waiters StandbyWrappers
@@ -44,7 +44,7 @@ type Options struct {
 // Errors returned by this package.
 var (
 	// ErrNotLeading means that this node is not the leader, or lost leadership before the request completed.
-	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node is not the leader"}
+	ErrNotLeading = &model.Error{Code: model.CodeNoLeader, Message: "this node is not the leader"}
 	// ErrClockSkew means that the leadership ended because this node's wall clock kept disagreeing with a majority of
 	// nodes.
 	ErrClockSkew = errors.New("wall clock keeps disagreeing with the majority of nodes")
@@ -102,28 +102,28 @@ func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
 }
 
 // Contact records a sign of life from a target's wrapper, such as a request to start, a report or a heartbeat.
-func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
+func (s *Scheduler) Contact(ref model.TargetRef) {
 	if l := s.current.Load(); l != nil {
 		l.silence.recordContact(ref, l.clock.now())
 	}
 }
 
 // ConfirmRunning records that the wrappers of the given targets say that their commands are still running.
-func (s *Scheduler) ConfirmRunning(refs []saltpeter.TargetRef) {
+func (s *Scheduler) ConfirmRunning(refs []model.TargetRef) {
 	if l := s.current.Load(); l != nil {
 		l.silence.confirmRunning(refs)
 	}
 }
 
 // IsConfirmedRunning reports whether this leader has a confirmation that the target's command is running.
-func (s *Scheduler) IsConfirmedRunning(ref saltpeter.TargetRef) bool {
+func (s *Scheduler) IsConfirmedRunning(ref model.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.silence.isConfirmedRunning(ref)
 }
 
 // WrapperConnected records that a wrapper has connected. The connection normally counts as a sign of life for the
 // wrapper's target. The wrapper's boot ID is used to detect a reboot of its machine.
-func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
+func (s *Scheduler) WrapperConnected(info model.WrapperInfo) {
 	l := s.current.Load()
 	if l == nil {
 		return
@@ -141,7 +141,7 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 //
 // Callers use it when a machine reports a new boot ID. True suggests that the machine rebooted. False suggests that a
 // second host is using the same name.
-func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
+func (s *Scheduler) Doubts(ref model.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isRebootSuspected(ref)
 }

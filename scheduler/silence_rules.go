@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // These rules decide what a target's silence means. A target is one machine in one run, and it is silent while its
@@ -17,9 +17,9 @@ import (
 
 // silentTargetAction describes what the leader should do about a silent target.
 type silentTargetAction struct {
-	end       *saltpeter.TargetEnd // outcome to record; nil if the target should not be ended
-	ping      bool                 // whether to ping the target's machine
-	nextCheck time.Duration        // when to check the target again
+	end       *model.TargetEnd // outcome to record; nil if the target should not be ended
+	ping      bool             // whether to ping the target's machine
+	nextCheck time.Duration    // when to check the target again
 }
 
 // outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
@@ -31,9 +31,9 @@ const outcomeRetryDelay = 5 * time.Second
 // The lostAfter argument is how long a wrapper may be silent once it has permission to start the command. All times,
 // including now, come from activeTimeClock.
 func decideSilentTargetAction(
-	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
+	target *watchedTarget, state model.TargetState, settings *model.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
-	if state == saltpeter.Launched { // the target has no permission to start yet
+	if state == model.Launched { // the target has no permission to start yet
 		return decideUnstartedTargetAction(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
@@ -46,17 +46,17 @@ func decideSilentTargetAction(
 		// now silent again. Ending it in its current state records that it no longer counts as running.
 		return newEndTargetAction(target, state, state, now, text)
 	}
-	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
+	return newEndTargetAction(target, state, model.Lost, now, text)
 }
 
 // decideUnstartedTargetAction decides what to do about a target that has gone silent before starting its command. The
 // target was launched, but has not yet received permission to start.
 func decideUnstartedTargetAction(
-	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
+	target *watchedTarget, settings *model.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	// Don't wait if the machine is known to have started no wrapper. failState is the final state for that case.
 	if target.failReason != "" && (!target.wrapperSeen || target.wait == awaitsRuling) {
-		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
+		return newEndTargetAction(target, model.Launched, target.failState, now, target.failReason)
 	}
 
 	if target.wait != notWaiting {
@@ -69,7 +69,7 @@ func decideUnstartedTargetAction(
 	windowEnd := windowStart + settings.StartWindow
 	if now >= windowEnd {
 		text := notStartedReason(target, settings)
-		return newEndTargetAction(target, saltpeter.Launched, saltpeter.NotStarted, now, text)
+		return newEndTargetAction(target, model.Launched, model.NotStarted, now, text)
 	}
 
 	// The target may get permission to start and then go silent, so check again within lostAfter.
@@ -86,7 +86,7 @@ func decideUnstartedTargetAction(
 // connected. The action is to wait, to ping the machine, or to mark it unreachable. When waiting or pinging, the action
 // schedules another check no later than latestCheck.
 func decideMissingWrapperAction(
-	target *watchedTarget, settings *saltpeter.Settings, latestCheck, now time.Duration,
+	target *watchedTarget, settings *model.Settings, latestCheck, now time.Duration,
 ) silentTargetAction {
 	waitUntil := func(at time.Duration) silentTargetAction {
 		return silentTargetAction{nextCheck: min(at, latestCheck)}
@@ -138,18 +138,18 @@ func decideMissingWrapperAction(
 		if target.lastRuling.Text != "" {
 			text += "; " + target.lastRuling.Text
 		}
-		return newEndTargetAction(target, saltpeter.Launched, saltpeter.Unreachable, now, text)
+		return newEndTargetAction(target, model.Launched, model.Unreachable, now, text)
 	}
 }
 
 // newEndTargetAction returns an action that ends a target by moving it from its current state to a final one.
 // text explains the outcome to the user.
 func newEndTargetAction(
-	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
+	target *watchedTarget, from, to model.TargetState, now time.Duration, text string,
 ) silentTargetAction {
 	return silentTargetAction{
 		nextCheck: now + outcomeRetryDelay,
-		end:       &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
+		end:       &model.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
 	}
 }
 
@@ -168,7 +168,7 @@ func lostReason(target *watchedTarget, lostAfter time.Duration) string {
 }
 
 // notStartedReason explains to the user why a target did not start within the start window, and what to check.
-func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) string {
+func notStartedReason(target *watchedTarget, settings *model.Settings) string {
 	name := target.machine.name
 	lastPing := &target.machine.ping
 	switch {

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // The sweep is the leader's periodic check for silent targets: machines in a run whose wrapper sends no sign of life.
@@ -29,7 +29,7 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	ticker := time.NewTicker(silenceSweepInterval)
 	defer ticker.Stop()
 
-	var scannedRuns map[uint64]*saltpeter.Run
+	var scannedRuns map[uint64]*model.Run
 	for {
 		select {
 		case <-ctx.Done():
@@ -56,21 +56,21 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 // It returns the runs that those wrappers belong to. Pass the result to the next call as scannedRuns, to avoid
 // rescanning unchanged runs.
 func (l *leaderTermState) watchReconnectedTargets(
-	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
-) map[uint64]*saltpeter.Run {
-	var current map[uint64]*saltpeter.Run
+	view View, scannedRuns map[uint64]*model.Run, now time.Duration,
+) map[uint64]*model.Run {
+	var current map[uint64]*model.Run
 
 	// Backs yields the runs that have a reconnected wrapper.
-	view.Backs(func(run *saltpeter.Run) bool {
+	view.Backs(func(run *model.Run) bool {
 		if current == nil {
-			current = make(map[uint64]*saltpeter.Run)
+			current = make(map[uint64]*model.Run)
 		}
 		current[run.Num] = run
 		if scannedRuns[run.Num] == run {
 			return true // the same pointer means that the run has not changed
 		}
 		const firstTarget = 0
-		view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
+		view.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
 			if t.Back { // the wrapper has reconnected
 				l.silence.watchReconnectedTarget(&t, now)
 			}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A target is one machine in one run. It is silent while its wrapper sends no sign of life, such as a heartbeat.
@@ -19,7 +19,7 @@ import (
 // again.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
-	targets  map[saltpeter.TargetRef]*watchedTarget
+	targets  map[model.TargetRef]*watchedTarget
 	byLaunch map[launchMachineKey]*watchedTarget
 	machines map[string]*watchedMachine
 	heap     heap[*watchedTarget] // ordered by nextCheck
@@ -28,13 +28,13 @@ type silenceTracker struct {
 // launchMachineKey identifies one machine in a run by launch ID and machine name. A wrapper sends these two values when
 // it connects.
 type launchMachineKey struct {
-	launch  saltpeter.LaunchID
+	launch  model.LaunchID
 	machine string
 }
 
 func newSilenceTracker() *silenceTracker {
 	return &silenceTracker{
-		targets:  make(map[saltpeter.TargetRef]*watchedTarget),
+		targets:  make(map[model.TargetRef]*watchedTarget),
 		byLaunch: make(map[launchMachineKey]*watchedTarget),
 		machines: make(map[string]*watchedMachine),
 	}
@@ -46,13 +46,13 @@ func (t *silenceTracker) targetCount() int {
 	return len(t.targets)
 }
 
-func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duration) {
+func (t *silenceTracker) recordContact(ref model.TargetRef, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.targets[ref].recordContact(now) // does nothing if the target is nil (not watched)
 }
 
-func (t *silenceTracker) confirmRunning(refs []saltpeter.TargetRef) {
+func (t *silenceTracker) confirmRunning(refs []model.TargetRef) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, ref := range refs {
@@ -62,7 +62,7 @@ func (t *silenceTracker) confirmRunning(refs []saltpeter.TargetRef) {
 	}
 }
 
-func (t *silenceTracker) isConfirmedRunning(ref saltpeter.TargetRef) bool {
+func (t *silenceTracker) isConfirmedRunning(ref model.TargetRef) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	target := t.targets[ref]
@@ -70,7 +70,7 @@ func (t *silenceTracker) isConfirmedRunning(ref saltpeter.TargetRef) bool {
 }
 
 // lastContactOf returns the time of the last sign of a wrapper for the target, or never if it isn't watched.
-func (t *silenceTracker) lastContactOf(ref saltpeter.TargetRef) time.Duration {
+func (t *silenceTracker) lastContactOf(ref model.TargetRef) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if target := t.targets[ref]; target != nil {
@@ -81,7 +81,7 @@ func (t *silenceTracker) lastContactOf(ref saltpeter.TargetRef) time.Duration {
 
 // recordWrapperConnected records that the named machine has started a wrapper for the given launch, and that the
 // wrapper has connected.
-func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name string, now time.Duration) {
+func (t *silenceTracker) recordWrapperConnected(launch model.LaunchID, name string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if target := t.byLaunch[launchMachineKey{launch, name}]; target != nil {
@@ -116,7 +116,7 @@ func (t *silenceTracker) watchTargets(
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i, index := range targets {
-		ref := saltpeter.TargetRef{Run: run, Target: index}
+		ref := model.TargetRef{Run: run, Target: index}
 		if t.targets[ref] != nil {
 			continue
 		}
@@ -169,7 +169,7 @@ func (t *silenceTracker) setSplayDelays(
 
 // watchReconnectedTarget resumes watching a target that the leader had given up on, after its wrapper has reconnected.
 // The tracker discards its old record of the target, and measures silence from now.
-func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now time.Duration) {
+func (t *silenceTracker) watchReconnectedTarget(target *model.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
 	alreadyWatched := old != nil && old.batch.reconnected
@@ -187,7 +187,7 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 // maxSilence callback gives the threshold for each run. The threshold is always at least minSilenceToSuspectReboot.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
-) (refs []saltpeter.TargetRef) {
+) (refs []model.TargetRef) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration) // caches maxSilence
@@ -243,15 +243,15 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 
 // silenceSweepResult is the result of one check for silent targets: the outcomes to propose and the machines to ping.
 type silenceSweepResult struct {
-	ends   map[uint64][]saltpeter.TargetEnd // keyed by run number
+	ends   map[uint64][]model.TargetEnd // keyed by run number
 	toPing []string
 }
 
 // targetCheck pairs a target that is due for a check with the target's record in the replicated state.
 type targetCheck struct {
 	target    *watchedTarget
-	stored    *saltpeter.Target // nil if the target is not in the replicated state
-	lostAfter time.Duration     // how long the target may be silent before it is assumed lost
+	stored    *model.Target // nil if the target is not in the replicated state
+	lostAfter time.Duration // how long the target may be silent before it is assumed lost
 }
 
 // checkDueTargets checks the targets that are due for a check. The result lists the targets that must be ended and the
@@ -278,7 +278,7 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 	}
 
 	// Decide about each target.
-	result.ends = make(map[uint64][]saltpeter.TargetEnd)
+	result.ends = make(map[uint64][]model.TargetEnd)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, check := range checks {
@@ -297,7 +297,7 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 		decision := decideSilentTargetAction(target, stored.State, settings, check.lostAfter, now)
 		if p := stored.Reboot; p != nil && decision.end != nil {
 			decision.end.Step = p.Step // then only the step's wrapper is lost, if it has one
-			if p.State == saltpeter.Waiting {
+			if p.State == model.Waiting {
 				decision.end = nil
 			}
 		}

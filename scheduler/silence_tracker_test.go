@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newTrackerWithBatch returns a tracker that watches one batch, with a launched target on each of the machines.
@@ -30,66 +30,66 @@ func newTrackerWithBatch(machines ...string) (*silenceTracker, *watchedLaunchBat
 // silence, and has 15 s to respond to the ping.
 func TestEvaluateSilence(t *testing.T) {
 	const s = time.Second
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.StartWindow = 50 * s // differs from LostAfter, so that the two can't be confused
 	markReached := func(target *watchedTarget) { target.reachedAt = 1 * s }
-	markFailed := func(target *watchedTarget) { target.failState, target.failReason = saltpeter.NotStarted, "refused" }
+	markFailed := func(target *watchedTarget) { target.failState, target.failReason = model.NotStarted, "refused" }
 	withPing := func(p lastPingState) func(*watchedTarget) {
 		return func(target *watchedTarget) { markReached(target); target.machine.ping = p }
 	}
 
 	tests := []struct {
 		name  string
-		state saltpeter.TargetState
+		state model.TargetState
 		now   time.Duration
 		setup func(*watchedTarget)
 		want  string // such as "end 253", "ping" or "wait 50s"
 	}{
-		{"started and reported lately", saltpeter.Started, 60*s - 1, nil, "wait 1m0s"},
-		{"started and silent", saltpeter.Started, 60 * s, nil, "end 253"},
-		{"granted and silent", saltpeter.Granted, 60 * s, nil, "end 253"},
-		{"granted, a heartbeat moves the deadline", saltpeter.Granted, 60 * s,
+		{"started and reported lately", model.Started, 60*s - 1, nil, "wait 1m0s"},
+		{"started and silent", model.Started, 60 * s, nil, "end 253"},
+		{"granted and silent", model.Granted, 60 * s, nil, "end 253"},
+		{"granted, a heartbeat moves the deadline", model.Granted, 60 * s,
 			func(target *watchedTarget) { target.recordContact(10 * s) }, "wait 1m10s"},
-		{"not published yet", saltpeter.Launched, 20 * s, nil, "wait 50s"},
-		{"not published in the window", saltpeter.Launched, 50 * s,
+		{"not published yet", model.Launched, 20 * s, nil, "wait 50s"},
+		{"not published in the window", model.Launched, 50 * s,
 			func(target *watchedTarget) { target.publishFailure = "no route" }, "end 254 launch failed: no route"},
-		{"the window runs from the first attempt", saltpeter.Launched, 50 * s,
+		{"the window runs from the first attempt", model.Launched, 50 * s,
 			func(target *watchedTarget) { target.reachedAt = 49 * s }, "end 254"},
-		{"published, before the ping", saltpeter.Launched, 5 * s, markReached, "wait 6s"},
-		{"published and silent", saltpeter.Launched, 6 * s, markReached, "ping"},
-		{"it said hello: no ping", saltpeter.Launched, 20 * s,
+		{"published, before the ping", model.Launched, 5 * s, markReached, "wait 6s"},
+		{"published and silent", model.Launched, 6 * s, markReached, "ping"},
+		{"it said hello: no ping", model.Launched, 20 * s,
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "wait 53s"},
-		{"the launch failed", saltpeter.Launched, 4 * s, markFailed, "end 254 refused"},
-		{"the launch failed, but a wrapper said hello", saltpeter.Launched, 4 * s,
+		{"the launch failed", model.Launched, 4 * s, markFailed, "end 254 refused"},
+		{"the launch failed, but a wrapper said hello", model.Launched, 4 * s,
 			func(target *watchedTarget) { markFailed(target); target.recordContact(3 * s) }, "wait 53s"},
-		{"hello and then nothing", saltpeter.Launched, 53 * s,
+		{"hello and then nothing", model.Launched, 53 * s,
 			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
-		{"its machine reported for another run", saltpeter.Launched, 6 * s,
+		{"its machine reported for another run", model.Launched, 6 * s,
 			func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
-		{"another run's ping is under way", saltpeter.Launched, 6 * s,
+		{"another run's ping is under way", model.Launched, 6 * s,
 			withPing(lastPingState{running: true, startedAt: 0}),
 			"wait 15.25s"},
-		{"another run's ping was before this publish", saltpeter.Launched, 16 * s,
+		{"another run's ping was before this publish", model.Launched, 16 * s,
 			withPing(lastPingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
-		{"unanswered, too early", saltpeter.Launched, 21*s - 1,
+		{"unanswered, too early", model.Launched, 21*s - 1,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
-		{"unanswered for 20 s", saltpeter.Launched, 21 * s,
+		{"unanswered for 20 s", model.Launched, 21 * s,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
-		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s,
+		{"unanswered, but the launcher could not ask", model.Launched, 26 * s,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
-		{"the launcher could not ask just now", saltpeter.Launched, 22 * s,
+		{"the launcher could not ask just now", model.Launched, 22 * s,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
-		{"unanswered, then a heartbeat of another run", saltpeter.Launched, 30 * s, func(target *watchedTarget) {
+		{"unanswered, then a heartbeat of another run", model.Launched, 30 * s, func(target *watchedTarget) {
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 21 * s, conclusive: true})(target)
 			target.machine.lastContact = 22 * s
 		}, "ping"},
-		{"answered", saltpeter.Launched, 30 * s,
+		{"answered", model.Launched, 30 * s,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
-		{"answered, and the window is over", saltpeter.Launched, 50 * s,
+		{"answered, and the window is over", model.Launched, 50 * s,
 			withPing(lastPingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
 			"end 254 answered ping"},
-		{"nothing known, and the window is over", saltpeter.Launched, 50 * s, markReached, "end 254 did not report"},
-		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) {
+		{"nothing known, and the window is over", model.Launched, 50 * s, markReached, "end 254 did not report"},
+		{"publishing is executing, and failed", model.Granted, 60 * s, func(target *watchedTarget) {
 			target.batch.wrapperless, target.publishFailure = true, "broken pipe"
 		}, "end 253 broken pipe"},
 	}
@@ -97,7 +97,7 @@ func TestEvaluateSilence(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			tracker, _ := newTrackerWithBatch("web-1")
-			target := tracker.targets[saltpeter.TargetRef{Run: 1}]
+			target := tracker.targets[model.TargetRef{Run: 1}]
 			if test.setup != nil {
 				test.setup(target)
 			}
@@ -132,7 +132,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker := newSilenceTracker()
 
 	launch := func(run uint64, machines ...string) *watchedLaunchBatch {
-		b := &watchedLaunchBatch{launch: saltpeter.LaunchID(run)}
+		b := &watchedLaunchBatch{launch: model.LaunchID(run)}
 		targets := make([]uint32, len(machines))
 		for i := range targets {
 			targets[i] = uint32(i)
@@ -162,7 +162,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
 
-	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.WrapperlessResult{{Machine: "a", Text: "no such file"}},
+	tracker.recordLaunchRefusals(sent[1].launch, []model.WrapperlessResult{{Machine: "a", Text: "no such file"}},
 		2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
 
@@ -203,7 +203,7 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	}
 
 	tracker, b := newTrackerWithBatch("a", "b", "c")
-	tracker.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
+	tracker.targets[model.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
 	tracker.unwatchBatch(b)
 	if len(tracker.targets)+len(tracker.byLaunch)+len(tracker.heap.items) > 0 || len(tracker.machines) != 1 {
 		t.Errorf("tracker has %d targets, %d launches, %d machines, want only the pinged machine",
@@ -216,7 +216,7 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	}
 
 	// Contact from targets that are not watched is harmless.
-	tracker.recordContact(saltpeter.TargetRef{Run: 1}, 0)
+	tracker.recordContact(model.TargetRef{Run: 1}, 0)
 	tracker.recordWrapperConnected(7, "a", 0)
 }
 
@@ -233,8 +233,8 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 		nextCheck      time.Duration
 	}{
 		{errors.New("first"), never, "first", time.Minute},
-		{saltpeter.UnreachedError{"a": "second"}, never, "second", time.Minute},
-		{saltpeter.UnreachedError{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
+		{model.UnreachedError{"a": "second"}, never, "second", time.Minute},
+		{model.UnreachedError{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
 		{errors.New("fourth"), 2 * time.Second, "", 2 * time.Second},
 	} {
 		changed := tracker.recordPublishAttempt(b, nil, time.Duration(i)*time.Second, c.err)
@@ -254,7 +254,7 @@ func TestTrackWrapperlessLaunchChangesBatchUnderLock(t *testing.T) {
 	cancel() // no polling is needed
 	tracker.mu.Lock()
 	leader.wrapperlessLaunches.Go(func() {
-		controller.trackWrapperlessLaunch(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}, nil)
+		controller.trackWrapperlessLaunch(ctx, &model.Launch{ID: b.launch}, nil, time.Time{}, nil)
 	})
 	waitUntilBlockedOnMutex("trackWrapperlessLaunch")
 	changedEarly := b.wrapperless
@@ -299,10 +299,10 @@ func TestRecordConnectUpdatesTargetAndMachine(t *testing.T) {
 
 // A target may get the grant and go silent during a long start window, so it must be checked again within lost_after.
 func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.StartWindow = 10 * time.Minute
 	_, b := newTrackerWithBatch("a")
-	decision := decideSilentTargetAction(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second)
+	decision := decideSilentTargetAction(b.targets[0], model.Launched, &settings, time.Minute, 7*time.Second)
 	if decision.nextCheck != 67*time.Second {
 		t.Errorf("next check at %s, want 67s", decision.nextCheck)
 	}
@@ -371,7 +371,7 @@ func TestTakeoverSilenceBeginsAtBarrier(t *testing.T) {
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(61 * time.Second)
-		h.model.setTargetState(1, "*", saltpeter.Granted)
+		h.model.setTargetState(1, "*", model.Granted)
 		for range 10 { // each leadership ends before 60 s of silence
 			time.Sleep(50 * time.Second)
 			h.depose()
@@ -397,8 +397,8 @@ func filterEndLines(log []string) []string {
 // A machine is busy while it is starting launches from the same time as the batch or shortly before. It is not busy if
 // its last wrapper belongs to a newer launch or a very old launch.
 func TestBusyTargets(t *testing.T) {
-	launchIDAt := func(d time.Duration) saltpeter.LaunchID {
-		return saltpeter.LaunchIDAt(time.Unix(1_800_000_000, 0).Add(d))
+	launchIDAt := func(d time.Duration) model.LaunchID {
+		return model.LaunchIDAt(time.Unix(1_800_000_000, 0).Add(d))
 	}
 
 	tests := []struct {
@@ -433,7 +433,7 @@ func TestBusyTargets(t *testing.T) {
 
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
-	tracker.recordPublishAttempt(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
+	tracker.recordPublishAttempt(b, nil, 0, model.UnreachedError{"a": "its master fails"})
 	tracker.recordWrapperConnected(launchIDAt(0)-1, "a", time.Second)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("busy targets = %v, want none when the launch did not reach the machine", busy)
@@ -450,7 +450,7 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	tracker.recordPing([]string{"b"}, pingUnanswered, 3*time.Second)
 	tracker.machines["a"].ping.startedAt = 2 * time.Second
 	// This entry causes a panic if it is examined.
-	tracker.targets[saltpeter.TargetRef{Run: 2}] = nil
+	tracker.targets[model.TargetRef{Run: 2}] = nil
 	for name, selectTargets := range map[string]func() []*watchedTarget{
 		"a batch":  func() []*watchedTarget { return b.targets },
 		"machines": func() []*watchedTarget { return tracker.targetsOnMachinesLocked([]string{"a", "b", "unknown"}) },
@@ -476,7 +476,7 @@ func TestMachineThatRunsOtherJobsIsAskedForItsRefusal(t *testing.T) {
 }
 
 func TestUnansweredPingCountsWhileNextOneRuns(t *testing.T) {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	tracker, batch := newTrackerWithBatch("a")
 	target := batch.targets[0]
 	target.reachedAt = time.Second
@@ -484,9 +484,9 @@ func TestUnansweredPingCountsWhileNextOneRuns(t *testing.T) {
 	tracker.recordPing([]string{"a"}, pingUnanswered, 21*time.Second)
 	target.machine.ping = lastPingState{running: true, startedAt: 21 * time.Second} // for a newer run
 
-	decision := decideSilentTargetAction(target, saltpeter.Launched, &settings, time.Minute, 22*time.Second)
+	decision := decideSilentTargetAction(target, model.Launched, &settings, time.Minute, 22*time.Second)
 
-	if decision.end == nil || decision.end.State != saltpeter.Unreachable {
+	if decision.end == nil || decision.end.State != model.Unreachable {
 		t.Errorf("decision = %+v, want the machine unreachable", decision)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A launch is a request to start a run on a batch of machines. Normally the launcher (Salt) carries it out by starting
@@ -25,7 +25,7 @@ type StandbyWrappers interface {
 	AwaitFirstReports(ctx context.Context)
 	// Hand sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
 	// targets that definitely did not receive the launch.
-	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
+	Hand(ctx context.Context, place string, launch *model.Launch, run model.LaunchedRun) (undelivered []uint32)
 	// Renew keeps the wrappers that wait on the machines from exiting as idle during the next three minutes.
 	Renew(ctx context.Context, place string, machines []string)
 }
@@ -36,22 +36,22 @@ type Prestarter interface {
 	// wrapper is a process that waits on a machine for jobs to run.
 	//
 	// The key is usually the wrapper's path. Jobs with the same key share wrappers.
-	Place(job *saltpeter.Job) string
+	Place(job *model.Job) string
 	// Summon starts a wrapper on each of the machines ahead of time, to wait for the job. The wrappers connect at
 	// different times within the given duration. A nil error does not guarantee that any wrapper will connect.
-	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
+	Summon(ctx context.Context, job *model.Job, machines []string, spread time.Duration) error
 	// Judged reports whether [Prestarter.Judge] must be called before the job can use a pre-started wrapper. This is
 	// necessary if the job selects machines by Salt grains or pillar data, because each machine must check that data
 	// itself.
-	Judged(job *saltpeter.Job) bool
+	Judged(job *model.Job) bool
 	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
 	// returns the machines that match.
-	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
+	Judge(ctx context.Context, job *model.Job, machines []string) (confirmed []string, err error)
 }
 
 // standbyLauncherFor returns the launcher that can start standby wrappers for the job, and the path of the wrapper
 // binary. It returns nil and "" if the job can't use standby wrappers.
-func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
+func (l *leaderTermState) standbyLauncherFor(settings *model.Settings, job *model.Job) (Prestarter, string) {
 	standbys := l.options.Waiters
 	if standbys == nil || !settings.AllowsStandby() {
 		return nil, ""
@@ -73,8 +73,8 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 // splitByStandby splits a launch, which may be nil, into the machines that a standby wrapper can serve and the rest. A
 // part with no machines is nil.
 func (p *launchPublisher) splitByStandby(
-	ctx context.Context, launch *saltpeter.Launch,
-) (withStandby, rest *saltpeter.Launch) {
+	ctx context.Context, launch *model.Launch,
+) (withStandby, rest *model.Launch) {
 	leader := p.controller.leader
 	view := leader.state.View()
 	prestarter, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
@@ -106,7 +106,7 @@ func (p *launchPublisher) splitByStandby(
 // findConfirmedMachines returns the machines of a launch that count as matching. Older evidence is enough for those
 // that Salt has just failed to reach.
 func (p *launchPublisher) findConfirmedMachines(
-	view View, run *saltpeter.Run, launch *saltpeter.Launch,
+	view View, run *model.Run, launch *model.Launch,
 ) map[string]bool {
 	leader := p.controller.leader
 	confirmed, unknown := leader.prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, false)
@@ -125,7 +125,7 @@ func (p *launchPublisher) findConfirmedMachines(
 }
 
 // handToStandbyWrappers sends a launch at once. It returns the targets that definitely did not receive it.
-func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *saltpeter.Launch) (undelivered []uint32) {
+func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *model.Launch) (undelivered []uint32) {
 	leader := p.controller.leader
 	view := leader.state.View()
 	_, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
@@ -133,13 +133,13 @@ func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *sal
 	if !ok {
 		return nil
 	}
-	return leader.options.Waiters.Hand(ctx, wrapperPath, launch, saltpeter.LaunchedRun{
-		Ref:          saltpeter.TargetRef{Run: launch.Run},
+	return leader.options.Waiters.Hand(ctx, wrapperPath, launch, model.LaunchedRun{
+		Ref:          model.TargetRef{Run: launch.Run},
 		Run:          launch.RunID,
 		Job:          launch.Job,
 		Lockfile:     p.job.Lockfile,
 		AllowOverlap: p.job.AllowOverlap,
-		State:        saltpeter.Launched,
+		State:        model.Launched,
 		Heartbeat:    run.HeartbeatInterval(),
 		StartWindow:  view.Settings().StartWindow,
 	})
@@ -147,7 +147,7 @@ func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *sal
 
 // splitLaunch splits a launch into two. The second one gets restTargets, and the first one gets all other targets. A
 // result is nil if it would have no targets. splitLaunch may reorder restTargets.
-func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, rest *saltpeter.Launch) {
+func splitLaunch(launch *model.Launch, restTargets []uint32) (dispatched, rest *model.Launch) {
 	if len(restTargets) == len(launch.Targets) {
 		return nil, launch
 	}
@@ -173,15 +173,15 @@ func isOneOfTargets(targets []uint32) func(target uint32) bool {
 
 // machinesThatCompletedLastRun returns the machines that succeeded, failed or timed out in the job's last run. These
 // machines ran the command, so they are known to have matched the job's target expression at that time.
-func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
+func machinesThatCompletedLastRun(view View, run *model.Run) map[string]bool {
 	last := recentRunWithSameJobSpec(view, run)
 	if last == nil {
 		return nil
 	}
 	ran := make(map[string]bool)
 	const firstTarget = 0
-	view.TargetsOf(last.Num, firstTarget, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.OK || t.State == saltpeter.Failed || t.State == saltpeter.TimedOut {
+	view.TargetsOf(last.Num, firstTarget, func(t model.Target) bool {
+		if t.State == model.OK || t.State == model.Failed || t.State == model.TimedOut {
 			ran[t.Machine] = true
 		}
 		return true

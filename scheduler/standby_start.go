@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A standby wrapper is started on a machine before a job is due. It connects to the cluster and waits for launches, so
@@ -46,7 +46,7 @@ type standbyStartBackoff struct {
 // selectStandbyStarts returns the matched machines on which to start a standby wrapper now, and renews the wrappers
 // that already wait. It skips a machine if the last attempt was too recent, or during the machine's maintenance.
 func (p *targetPrefetcher) selectStandbyStarts(
-	ctx context.Context, wrapperPath string, matched []saltpeter.ResolvedMachine,
+	ctx context.Context, wrapperPath string, matched []model.ResolvedMachine,
 ) (machines []string) {
 	view := p.leader.state.View()
 	nowMillis := p.leader.options.Wall().UnixMilli()
@@ -73,7 +73,7 @@ func connectSpread(machines []string) time.Duration {
 
 // startStandbys starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
 func (p *targetPrefetcher) startStandbys(
-	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, spread time.Duration,
+	ctx context.Context, prestarter Prestarter, job *model.Job, machines []string, spread time.Duration,
 ) {
 	if len(machines) == 0 {
 		return
@@ -104,7 +104,7 @@ func (p *targetPrefetcher) recentStartLocked(machine, wrapperPath string, maxAge
 }
 
 // targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.
-func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *saltpeter.Launch) (targets []uint32) {
+func (p *targetPrefetcher) targetsWithComingStandby(job *model.Job, part *model.Launch) (targets []uint32) {
 	_, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
 	patience := standbyConnectTime
 	if p.leader.haveHandshakesQueued(recentCongestion) {

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // fakeStandbys implements StandbyWrappers with simulated standby wrappers.
@@ -49,7 +49,7 @@ func (*fakeStandbys) AwaitFirstReports(context.Context) {}
 func (*fakeStandbys) Renew(context.Context, string, []string) {}
 
 func (f *fakeStandbys) Hand(
-	_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+	_ context.Context, _ string, launch *model.Launch, run model.LaunchedRun,
 ) (undelivered []uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,9 +62,9 @@ func (f *fakeStandbys) Hand(
 		}
 		dispatched = append(dispatched, name)
 		if responsive {
-			ref := saltpeter.TargetRef{Run: run.Ref.Run, Target: launch.Targets[i]}
+			ref := model.TargetRef{Run: run.Ref.Run, Target: launch.Targets[i]}
 			go func() {
-				f.harness.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+				f.harness.sched.WrapperConnected(model.WrapperInfo{Launch: launch.ID, Machine: name})
 				f.harness.sched.Contact(ref)
 				f.harness.completeTarget(run.Ref.Run, name)
 			}()
@@ -78,21 +78,21 @@ func (f *fakeStandbys) Hand(
 
 // completeTarget simulates the command starting and succeeding on machine.
 func (h *harness) completeTarget(run uint64, machine string) {
-	for _, state := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.OK} {
+	for _, state := range []model.TargetState{model.Granted, model.Started, model.OK} {
 		h.model.setTargetState(run, machine, state)
 	}
 }
 
-func (f *fakeLauncher) Place(*saltpeter.Job) string { return "here" }
+func (f *fakeLauncher) Place(*model.Job) string { return "here" }
 
-func (f *fakeLauncher) ExpandedTargets(*saltpeter.Job) string {
+func (f *fakeLauncher) ExpandedTargets(*model.Job) string {
 	return fmt.Sprint(f.redefinitions.Load())
 }
 
-func (f *fakeLauncher) Judged(job *saltpeter.Job) bool { return job.TargetType == "grain" }
+func (f *fakeLauncher) Judged(job *model.Job) bool { return job.TargetType == "grain" }
 
 // Judge reports that only machine b has matching grains.
-func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
+func (f *fakeLauncher) Judge(ctx context.Context, job *model.Job, machines []string) ([]string, error) {
 	if err := f.injectFault(ctx, &f.confirmFault); err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines [
 	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool { return machine != "b" }), nil
 }
 
-func (f *fakeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
+func (f *fakeLauncher) Summon(ctx context.Context, job *model.Job, machines []string, _ time.Duration) error {
 	f.model.logf("ring %s for %s", strings.Join(machines, " "), job.Name)
 	err := f.injectFault(ctx, &f.publishFault)
 	sleep.For(ctx, time.Duration(f.summonDelay.Load()))
@@ -124,9 +124,9 @@ func newStandbyHarness(t *testing.T, connected map[string]bool) (*harness, *fake
 	standbys := &fakeStandbys{harness: h, connected: connected}
 	h.sched.options.Waiters = standbys
 	h.launcher.uncertain = true
-	h.launcher.onPublish = func(launch *saltpeter.Launch) {
+	h.launcher.onPublish = func(launch *model.Launch) {
 		for _, name := range launch.Machines {
-			h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+			h.sched.WrapperConnected(model.WrapperInfo{Launch: launch.ID, Machine: name})
 			go h.completeTarget(launch.Run, name)
 		}
 	}
@@ -438,9 +438,9 @@ func TestOldConfirmationDoesNotCoverWrapperThatSaltHasStarted(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					h, standbys := newStandbyHarness(t, map[string]bool{"b": true})
 					h.targetByGrain()
-					h.launcher.onPublish = func(launch *saltpeter.Launch) {
+					h.launcher.onPublish = func(launch *model.Launch) {
 						for _, machine := range launch.Machines {
-							go h.model.setTargetState(launch.Run, machine, saltpeter.Unmatched)
+							go h.model.setTargetState(launch.Run, machine, model.Unmatched)
 						}
 					}
 					defer h.depose()
@@ -469,7 +469,7 @@ func (h *harness) runsCompletedOn(job, machine string) (count int) {
 	defer h.model.mu.Unlock()
 	for _, run := range h.model.runs {
 		for _, target := range run.targets {
-			if run.Job == job && target.Machine == machine && target.State == saltpeter.OK {
+			if run.Job == job && target.Machine == machine && target.State == model.OK {
 				count++
 			}
 		}
@@ -629,7 +629,7 @@ func TestMachineIsAskedAsSoonAsItHasNewWrapper(t *testing.T) {
 func TestMachineThatRunsUnconfirmedIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := newStandbyHarness(t, map[string]bool{"b": true})
-		h.launcher.onPublish = func(launch *saltpeter.Launch) {
+		h.launcher.onPublish = func(launch *model.Launch) {
 			if slices.Contains(launch.Machines, "b") {
 				go h.completeTarget(launch.Run, "b")
 			}
@@ -673,12 +673,12 @@ func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 
 // If the settings or the job rule out standby wrappers, launches go only through the launcher.
 func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
-	for name, change := range map[string]func(h *harness, j *saltpeter.Job){
-		"switched off": func(h *harness, _ *saltpeter.Job) { h.model.settings.NoneWaits = true },
-		"token as identity": func(h *harness, _ *saltpeter.Job) {
-			h.model.settings.WrapperIdentity = saltpeter.IdentityToken
+	for name, change := range map[string]func(h *harness, j *model.Job){
+		"switched off": func(h *harness, _ *model.Job) { h.model.settings.NoneWaits = true },
+		"token as identity": func(h *harness, _ *model.Job) {
+			h.model.settings.WrapperIdentity = model.IdentityToken
 		},
-		"no wrapper": func(_ *harness, j *saltpeter.Job) { j.UseWrapper = false },
+		"no wrapper": func(_ *harness, j *model.Job) { j.UseWrapper = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -716,10 +716,10 @@ func TestPrefetchResolvesTargetsBeforeTick(t *testing.T) {
 }
 
 func TestEditOfLauncherSettingsOutdatesPrefetchedTargets(t *testing.T) {
-	for name, edit := range map[string]func(*saltpeter.Settings){
-		"launcher":      func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal },
-		"local_minions": func(s *saltpeter.Settings) { s.LocalMinions = []string{"a", "c"} },
-		"salt_api":      func(s *saltpeter.Settings) { s.SaltAPI = []saltpeter.SaltAPI{{URL: "https://salt-2"}} },
+	for name, edit := range map[string]func(*model.Settings){
+		"launcher":      func(s *model.Settings) { s.Launcher = model.LauncherLocal },
+		"local_minions": func(s *model.Settings) { s.LocalMinions = []string{"a", "c"} },
+		"salt_api":      func(s *model.Settings) { s.SaltAPI = []model.SaltAPI{{URL: "https://salt-2"}} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -754,9 +754,9 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			h.targetByGrain()
 
 			// Machine a reports that its grains don't match.
-			h.launcher.onPublish = func(launch *saltpeter.Launch) {
-				h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: "a"})
-				go h.model.setTargetState(launch.Run, "a", saltpeter.Unmatched)
+			h.launcher.onPublish = func(launch *model.Launch) {
+				h.sched.WrapperConnected(model.WrapperInfo{Launch: launch.ID, Machine: "a"})
+				go h.model.setTargetState(launch.Run, "a", model.Unmatched)
 			}
 			h.lead()
 			time.Sleep(65 * time.Second)
@@ -781,7 +781,7 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			// If Resolve still works, it returns machine a, so the run keeps waiting for that machine.
-			if state := h.model.runs[4].State; faults[0] != "" && state != saltpeter.RunOK {
+			if state := h.model.runs[4].State; faults[0] != "" && state != model.RunOK {
 				t.Errorf("faults %s: run 4 is %s, want ok", faults, state)
 			}
 		})
@@ -848,7 +848,7 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			state := h.model.runs[3].State
-			if hasStandby != (state == saltpeter.RunOK) || (!hasStandby && state != saltpeter.RunLaunchFailed) {
+			if hasStandby != (state == model.RunOK) || (!hasStandby && state != model.RunLaunchFailed) {
 				t.Errorf("standby %t: run 3 is %s, want RunOK with a standby, else RunLaunchFailed", hasStandby, state)
 			}
 		})
@@ -895,7 +895,7 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
-		if state := h.model.runs[1].State; state != saltpeter.RunOK {
+		if state := h.model.runs[1].State; state != model.RunOK {
 			t.Errorf("the run is %s, want ok", state)
 		}
 	})

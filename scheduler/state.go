@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Terms in this file: a tick is a scheduled time of a job, and a target is one machine in one run. A wrapper is the
@@ -14,18 +14,18 @@ import (
 // View is an immutable snapshot of the replicated state. It has the queries that the scheduler needs.
 type View interface {
 	// Settings returns the cluster-wide settings.
-	Settings() *saltpeter.Settings
+	Settings() *model.Settings
 	// Job returns the definition and status of the named job.
-	Job(name string) (saltpeter.JobStatus, bool)
+	Job(name string) (model.JobStatus, bool)
 	// Jobs yields the active jobs whose names sort after the given name. An empty name yields all of them.
-	Jobs(after string, yield func(saltpeter.JobStatus) bool)
+	Jobs(after string, yield func(model.JobStatus) bool)
 	// Definition returns the job definition that has the given digest.
-	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
+	Definition(d model.Digest) (*model.Job, bool)
 
 	// Run returns the run with the given number. It returns a different pointer whenever the run has changed.
-	Run(num uint64) (*saltpeter.Run, bool)
+	Run(num uint64) (*model.Run, bool)
 	// Unfinished yields the runs that have not ended.
-	Unfinished(yield func(*saltpeter.Run) bool)
+	Unfinished(yield func(*model.Run) bool)
 
 	// Retries returns up to limit runs that are due for a retry at nowMillis. It also returns when the next retry is
 	// due, in Unix milliseconds, or 0 if there is none.
@@ -39,10 +39,10 @@ type View interface {
 
 	// Backs yields each run that has a reconnected wrapper. A wrapper counts only if it came back after the leader had
 	// assumed that it was lost.
-	Backs(yield func(*saltpeter.Run) bool)
+	Backs(yield func(*model.Run) bool)
 
 	// Held returns the earlier run that blocks the given run. It returns nil if the given run is not queued.
-	Held(run uint64) *saltpeter.Run
+	Held(run uint64) *model.Run
 	// UsesOf returns the names of the limited resources that the run uses.
 	UsesOf(run uint64) []string
 	// FindsPlace reports whether a run can start on one of its waiting machines now. This requires a free slot in each
@@ -57,29 +57,29 @@ type View interface {
 	// Doubtful yields the finished runs in which the leader had to assume a result, because a machine never reported
 	// one. It covers the runs that ended after the given time, in Unix milliseconds, and any run in which such a
 	// machine holds resource slots.
-	Doubtful(sinceMillis int64, yield func(*saltpeter.Run) bool)
+	Doubtful(sinceMillis int64, yield func(*model.Run) bool)
 	// EndsRestarted reports whether the leader may mark a command as ended when the command's machine has rebooted. It
 	// returns false until every node runs a version with this feature.
 	EndsRestarted() bool
 	// RecordsBacklog reports whether claims may have a DelayedRun or the reason SkipOverload.
 	RecordsBacklog() bool
 	// Target returns the state of one machine in one run.
-	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
+	Target(ref model.TargetRef) (model.Target, bool)
 	// TargetsOf yields the run's targets in order. The from argument is the index of the first target to yield.
-	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
+	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)
 
 	// KeptFrom returns the reason why maintenance keeps jobs off a machine, or "" if the machine is not in maintenance.
 	// millis is the time to check, in Unix milliseconds.
 	KeptFrom(machine string, millis int64) string
 	// Keeps reports whether a job is paused or in maintenance at the given time, in Unix milliseconds.
-	Keeps(job *saltpeter.Job, millis int64) bool
+	Keeps(job *model.Job, millis int64) bool
 }
 
 // RunLister is implemented by a [View] that can list a job's runs. If the View doesn't implement it, the scheduler
 // assumes that JobStatus.LastEnd is the job's last finished run.
 type RunLister interface {
 	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
-	RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool)
+	RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool)
 }
 
 // ReplicatedState lets the scheduler read and change the cluster's state.
@@ -97,33 +97,33 @@ type ReplicatedState interface {
 
 	// Claim proposes claims, which are requests to run or skip a job at a scheduled time. It returns one result for
 	// each claim, in the same order.
-	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
+	Claim(ctx context.Context, claims []model.Claim) ([]model.ClaimResult, error)
 	// ApplyConfig activates a configuration at the given time. The caller must already have started or skipped
 	// everything that was due by that time, and nothing that is due later.
 	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
 
 	// SetTargets records the run's machines, in the given order. If several callers do this for one run, the first list
 	// to be fully committed wins.
-	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
+	SetTargets(ctx context.Context, run uint64, machines []model.ResolvedMachine) error
 	// SetTargetsAndLaunch records the run's machines like SetTargets. If possible, it also commits the launch of the
 	// first batch and returns that launch. Otherwise it returns nil.
 	SetTargetsAndLaunch(
-		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
-	) (*saltpeter.Launch, error)
+		ctx context.Context, run uint64, machines []model.ResolvedMachine,
+	) (*model.Launch, error)
 	// LaunchBatch commits the decision to launch one batch of the run's machines, and returns the resulting Launch.
 	// Batches are numbered from 0. A repeated call for the same batch returns the same Launch. It returns nil if the
 	// batch has no machines left to launch.
-	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
+	LaunchBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
 	// ExecuteBatch is like LaunchBatch, but for a job that runs without a wrapper. It also gives the batch's machines
 	// permission to start. It fails with CodeConflict if a node in the cluster is too old to support this.
-	ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
+	ExecuteBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
 	// Report records the progress and results of commands that run without a wrapper. The reports must use
-	// [saltpeter.WrapperlessNonce], and each target's reports must be in order.
-	Report(ctx context.Context, reports []saltpeter.Report) error
+	// [model.WrapperlessNonce], and each target's reports must be in order.
+	Report(ctx context.Context, reports []model.Report) error
 	// EndTargets records outcomes that the leader has decided for some of the run's targets.
-	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
+	EndTargets(ctx context.Context, run uint64, ends []model.TargetEnd) error
 	// EndRun ends a run that has no targets. The state must be RunLaunchFailed or RunNoTargets.
-	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
+	EndRun(ctx context.Context, run uint64, state model.RunState, text string) error
 
 	// Retry starts a new attempt for each of the given runs whose retry is due.
 	Retry(ctx context.Context, runs []uint64) error

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // This file detects machines that rebooted while a command was running. Every wrapper sends its machine's boot ID when
@@ -38,7 +38,7 @@ const (
 // rebootSuspect tracks a target whose wrapper has stopped responding, which may mean that the machine has rebooted. The
 // times in this struct come from the leader's activeTimeClock.
 type rebootSuspect struct {
-	target      saltpeter.Target
+	target      model.Target
 	newBootID   string        // latest boot ID received since the wrapper went silent, if any
 	lastProbe   time.Duration // when the machine was last probed, or never
 	suspectedAt time.Duration // when the target became a suspect
@@ -50,14 +50,14 @@ type rebootDetector struct {
 	wake   chan struct{} // signals that a suspect has a new boot ID; capacity 1
 
 	mu       sync.Mutex // guards suspects
-	suspects map[saltpeter.TargetRef]*rebootSuspect
+	suspects map[model.TargetRef]*rebootSuspect
 }
 
 func newRebootDetector(l *leaderTermState) *rebootDetector {
 	return &rebootDetector{
 		leader:   l,
 		wake:     make(chan struct{}, 1),
-		suspects: make(map[saltpeter.TargetRef]*rebootSuspect),
+		suspects: make(map[model.TargetRef]*rebootSuspect),
 	}
 }
 
@@ -65,7 +65,7 @@ func newRebootDetector(l *leaderTermState) *rebootDetector {
 //
 // It returns true if the wrapper is a duplicate: an earlier wrapper for the same launch and machine got permission to
 // start and then went silent.
-func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isDuplicate bool) {
+func (r *rebootDetector) recordBootID(info *model.WrapperInfo) (isDuplicate bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
@@ -83,7 +83,7 @@ func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isDuplicate 
 	return isDuplicate
 }
 
-func (r *rebootDetector) isRebootSuspected(ref saltpeter.TargetRef) bool {
+func (r *rebootDetector) isRebootSuspected(ref model.TargetRef) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.suspects[ref] != nil
@@ -137,9 +137,9 @@ func (r *rebootDetector) endRebootedTargets(ctx context.Context, view View) {
 // keys are run numbers.
 //
 // It also updates r.suspects, the set of targets that are currently silent.
-func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]model.TargetEnd {
 	silent := r.findSilentTargets(view, now)
-	ends := make(map[uint64][]saltpeter.TargetEnd)
+	ends := make(map[uint64][]model.TargetEnd)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -158,8 +158,8 @@ func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[u
 		suspect.target = t
 		rebooted := suspect.newBootID != "" && suspect.newBootID != t.BootID
 		if rebooted {
-			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{
-				Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText,
+			ends[ref.Run] = append(ends[ref.Run], model.TargetEnd{
+				Target: ref.Target, From: t.State, State: model.Failed, Text: rebootText,
 			})
 		}
 	}
@@ -168,10 +168,10 @@ func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[u
 
 // findSilentTargets returns the targets whose wrapper has gone silent while the command may still be running. The
 // caller checks whether their machines have rebooted.
-func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
-	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
-	consider := func(t saltpeter.Target) {
-		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
+func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[model.TargetRef]model.Target {
+	silent := make(map[model.TargetRef]model.Target)
+	consider := func(t model.Target) {
+		mayBeRunning := t.State == model.Granted || t.State == model.Started || t.State == model.Lost
 		// Won means that the wrapper may run the command and has sent no result. Back means that it has reconnected.
 		awaitsResult := t.Won && !t.Back && t.Reboot == nil
 		// If two hosts have used the same machine name, a different boot ID doesn't prove a reboot.
@@ -185,7 +185,7 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	// (GrantTTL) has also run out.
 	maxSilence := func(num uint64) time.Duration {
 		if run, ok := view.Run(num); ok {
-			return max(saltpeter.GrantTTL(run.LostAfter()), 3*run.HeartbeatInterval())
+			return max(model.GrantTTL(run.LostAfter()), 3*run.HeartbeatInterval())
 		}
 		return 0
 	}
@@ -197,9 +197,9 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 
 	// Also check recently finished runs in which a result was only assumed. Doubtful yields those runs.
 	since := r.leader.options.Wall().Add(-rebootCheckPeriod).UnixMilli()
-	view.Doubtful(since, func(run *saltpeter.Run) bool {
+	view.Doubtful(since, func(run *model.Run) bool {
 		const firstTarget = 0
-		view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
+		view.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
 			if t.Presumed {
 				consider(t)
 			}
@@ -212,7 +212,7 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 
 // takeTargetsDueForProbe returns the targets whose machines should be probed now, and records the time of the probe.
 // One target stands for its whole machine.
-func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []saltpeter.Target) {
+func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []model.Target) {
 	limit := maxRebootProbesAtOnce
 	if r.leader.haveHandshakesQueued(minRebootProbeInterval) {
 		limit = minSaltWindowSize // most silent wrappers are just reconnecting
@@ -238,7 +238,7 @@ func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []sa
 }
 
 // probeBootIDs makes the targets' machines report their boot IDs, which reveal a reboot.
-func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []saltpeter.Target) {
+func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []model.Target) {
 	settings := view.Settings()
 	launcher := r.leader.launcherFor(settings)
 	if len(targets) == 0 || launcher == nil {
@@ -260,7 +260,7 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 
 	// Send them the original launch again. This starts a new wrapper, which reports the boot ID when it connects.
 	isUp := sets.Of(answered)
-	targets = slices.DeleteFunc(targets, func(t saltpeter.Target) bool { return !isUp[t.Machine] })
+	targets = slices.DeleteFunc(targets, func(t model.Target) bool { return !isUp[t.Machine] })
 	for _, launch := range rebuildLaunches(view, targets) {
 		run, _ := view.Run(launch.Run)
 		job, ok := view.Definition(run.Digest)
@@ -276,8 +276,8 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 }
 
 // rebuildLaunches reconstructs the launch requests that started the given targets.
-func rebuildLaunches(view View, targets []saltpeter.Target) map[saltpeter.LaunchID]*saltpeter.Launch {
-	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
+func rebuildLaunches(view View, targets []model.Target) map[model.LaunchID]*model.Launch {
+	launches := make(map[model.LaunchID]*model.Launch)
 	for _, t := range targets {
 		run, ok := view.Run(t.Ref.Run)
 		if !ok {
@@ -285,7 +285,7 @@ func rebuildLaunches(view View, targets []saltpeter.Target) map[saltpeter.Launch
 		}
 		launch := launches[t.Launch]
 		if launch == nil {
-			launch = &saltpeter.Launch{ID: t.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
+			launch = &model.Launch{ID: t.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
 			launches[t.Launch] = launch
 		}
 		launch.Machines = append(launch.Machines, t.Machine)

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A machine with a silent wrapper is probed once it is up again. A new boot ID fails the target, even if it was already
@@ -16,12 +16,12 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 		bootID     string
 		downtime   time.Duration // measured from the command's start
 		checkAfter time.Duration // time by which the target must be in state
-		state      saltpeter.TargetState
+		state      model.TargetState
 	}{
-		{"soon up again", "new", 10 * time.Second, 35 * time.Second, saltpeter.Failed},
-		{"up when it was lost", "new", 5 * time.Minute, 7 * time.Minute, saltpeter.Failed},
-		{"a container, or a wrapper that was killed", "old", 0, 61 * time.Second, saltpeter.Lost},
-		{"down for good", "new", time.Hour, 61 * time.Second, saltpeter.Lost},
+		{"soon up again", "new", 10 * time.Second, 35 * time.Second, model.Failed},
+		{"up when it was lost", "new", 5 * time.Minute, 7 * time.Minute, model.Failed},
+		{"a container, or a wrapper that was killed", "old", 0, 61 * time.Second, model.Lost},
+		{"down for good", "new", time.Hour, 61 * time.Second, model.Lost},
 	}
 
 	for _, test := range tests {
@@ -33,8 +33,8 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 				j := newTestJob("j")
 				h.model.putJob(j, time.Now().Unix())
 				var startedAt time.Time
-				h.launcher.onPublish = func(l *saltpeter.Launch) {
-					info := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
+				h.launcher.onPublish = func(l *model.Launch) {
+					info := model.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
 					if !startedAt.IsZero() {
 						info.BootID = test.bootID
 						h.sched.WrapperConnected(info)
@@ -42,8 +42,8 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 					}
 					startedAt = time.Now()
 					h.sched.WrapperConnected(info)
-					h.model.setTargetState(l.Run, "a", saltpeter.Granted)
-					h.model.setTargetState(l.Run, "a", saltpeter.Started)
+					h.model.setTargetState(l.Run, "a", model.Granted)
+					h.model.setTargetState(l.Run, "a", model.Started)
 					h.model.applyExternal(func() ([]uint64, bool) {
 						target := &h.model.runs[l.Run].targets[0]
 						target.Won, target.BootID = true, "old"
@@ -68,7 +68,7 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 				defer h.model.mu.Unlock()
 				for _, r := range h.model.runs {
 					got := r.targets[0]
-					if got.State != test.state || (test.state == saltpeter.Failed && got.Text != rebootText) {
+					if got.State != test.state || (test.state == model.Failed && got.Text != rebootText) {
 						t.Errorf("target is %s: %s, want the case's state, with rebootText if failed",
 							got.State, got.Text)
 					}

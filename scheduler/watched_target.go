@@ -3,7 +3,7 @@ package scheduler
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -25,7 +25,7 @@ const (
 
 // watchedTarget holds the liveness information for one launched target (a machine in a job run).
 type watchedTarget struct {
-	ref     saltpeter.TargetRef
+	ref     model.TargetRef
 	machine *watchedMachine
 	batch   *watchedLaunchBatch
 	// lastContact is the time of the wrapper's last sign of life, or the time when watching began.
@@ -55,7 +55,7 @@ type watchedTarget struct {
 	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
 	failReason string
 	// failState is the state in which to end the target if failReason is set.
-	failState saltpeter.TargetState
+	failState model.TargetState
 	// admittedAt is the time when the launch began to count toward the machine's limit of pending launches, or never.
 	admittedAt time.Duration
 	// reachedAt is the time when the launch first reached the machine, or never.
@@ -78,7 +78,7 @@ func (w *watchedTarget) isUnreached() bool { return w.reachedAt == never && !w.w
 
 func (w *watchedTarget) describePublishFailure() string { return "launch failed: " + w.publishFailure }
 
-func (w *watchedTarget) addTo(part *saltpeter.Launch) {
+func (w *watchedTarget) addTo(part *model.Launch) {
 	part.Machines = append(part.Machines, w.machine.name)
 	part.Targets = append(part.Targets, w.ref.Target)
 }
@@ -115,9 +115,9 @@ type watchedMachine struct {
 	// ping is always under way.
 	unansweredPingAt time.Duration
 
-	lastLaunch    saltpeter.LaunchID // launch of the wrapper that connected most recently
-	lastConnect   time.Duration      // when a wrapper last connected, or never
-	connectedUpTo time.Duration      // latest admittedAt of any target whose wrapper connected, or never
+	lastLaunch    model.LaunchID // launch of the wrapper that connected most recently
+	lastConnect   time.Duration  // when a wrapper last connected, or never
+	connectedUpTo time.Duration  // latest admittedAt of any target whose wrapper connected, or never
 }
 
 // lastPingState describes the most recent ping of a machine.
@@ -131,7 +131,7 @@ type lastPingState struct {
 
 // watchedLaunchBatch is a group of machines that were launched together and are being watched for silence.
 type watchedLaunchBatch struct {
-	launch      saltpeter.LaunchID
+	launch      model.LaunchID
 	startedAt   time.Duration // when this leader began to send the launch, or took it over
 	lastConnect time.Duration // when one of its wrappers last connected, or 0
 	wrapperless bool          // whether the command runs without a wrapper

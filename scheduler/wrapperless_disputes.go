@@ -3,7 +3,7 @@ package scheduler
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 )
 
@@ -11,11 +11,11 @@ import (
 
 // settleWaitingTargets comes before a launch without the wrapper is committed, because a leader that died in between
 // would leave the machines lost.
-func (r *runController) settleWaitingTargets(ctx context.Context, job *saltpeter.Job) map[string]optional.Ruling {
+func (r *runController) settleWaitingTargets(ctx context.Context, job *model.Job) map[string]optional.Ruling {
 	var machines []string
 	const firstTarget = 0
-	r.leader.state.View().TargetsOf(r.num, firstTarget, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Waiting {
+	r.leader.state.View().TargetsOf(r.num, firstTarget, func(t model.Target) bool {
+		if t.State == model.Waiting {
 			machines = append(machines, t.Machine)
 		}
 		return true
@@ -25,11 +25,11 @@ func (r *runController) settleWaitingTargets(ctx context.Context, job *saltpeter
 
 // endRuledOutTargets keeps the command from the machines that have left or are disputed.
 func (w *wrapperlessLaunch) endRuledOutTargets(ctx context.Context) {
-	var reports []saltpeter.Report
+	var reports []model.Report
 	w.mu.Lock()
 	for i, machine := range w.launch.Machines {
-		if ruling, isSuspect := w.rulings[machine]; isSuspect && ruling.State != saltpeter.Launched {
-			target := saltpeter.Target{Ref: saltpeter.TargetRef{Target: w.launch.Targets[i]}}
+		if ruling, isSuspect := w.rulings[machine]; isSuspect && ruling.State != model.Launched {
+			target := model.Target{Ref: model.TargetRef{Target: w.launch.Targets[i]}}
 			reports = append(reports, w.reportsFromResult(&target, new(declineByRuling(machine, ruling)))...)
 			delete(w.unpublished, machine) // never send the command, even if the report fails
 		}
@@ -41,8 +41,8 @@ func (w *wrapperlessLaunch) endRuledOutTargets(ctx context.Context) {
 // settleDeclines replaces the declines of minions whose own data doesn't match by their rulings, and omits those that
 // have none yet. The command is never sent to them again, because a new leader would find only the decline.
 func (w *wrapperlessLaunch) settleDeclines(
-	ctx context.Context, results []saltpeter.WrapperlessResult,
-) (settled []saltpeter.WrapperlessResult) {
+	ctx context.Context, results []model.WrapperlessResult,
+) (settled []model.WrapperlessResult) {
 	settler := w.leader.disputeSettlerFor(w.job)
 	var open, fresh []string
 	w.mu.Lock()
@@ -76,11 +76,11 @@ func (w *wrapperlessLaunch) settleDeclines(
 }
 
 // declineByRuling returns the result of a machine that has run nothing.
-func declineByRuling(machine string, ruling optional.Ruling) saltpeter.WrapperlessResult {
-	if ruling.State == saltpeter.Launched {
+func declineByRuling(machine string, ruling optional.Ruling) model.WrapperlessResult {
+	if ruling.State == model.Launched {
 		ruling = declinedInError(machine)
 	}
-	return saltpeter.WrapperlessResult{
-		Machine: machine, Declined: true, Unmatched: ruling.State == saltpeter.Unmatched, Text: ruling.Text,
+	return model.WrapperlessResult{
+		Machine: machine, Declined: true, Unmatched: ruling.State == model.Unmatched, Text: ruling.Text,
 	}
 }

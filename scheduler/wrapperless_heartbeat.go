@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A command that Salt runs without a wrapper sends no heartbeats. The leader asks the machines instead whether the
@@ -71,11 +71,11 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 }
 
 // targetsOn returns the launch's targets on the given machines.
-func (w *wrapperlessLaunch) targetsOn(machines []string) (refs []saltpeter.TargetRef) {
+func (w *wrapperlessLaunch) targetsOn(machines []string) (refs []model.TargetRef) {
 	isWanted := sets.Of(machines)
 	for i, machine := range w.launch.Machines { // Targets[i] is the index of Machines[i] in the run
 		if isWanted[machine] {
-			refs = append(refs, saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]})
+			refs = append(refs, model.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]})
 		}
 	}
 	return refs
@@ -84,11 +84,11 @@ func (w *wrapperlessLaunch) targetsOn(machines []string) (refs []saltpeter.Targe
 // reportsForNewlyStarted returns an UpdateStarted report for each target whose command is running, unless the cluster
 // already knows that the command has started.
 func (w *wrapperlessLaunch) reportsForNewlyStarted(
-	unfinished []saltpeter.Target, running []string,
-) (reports []saltpeter.Report) {
+	unfinished []model.Target, running []string,
+) (reports []model.Report) {
 	isRunning := sets.Of(running)
 	for _, t := range unfinished {
-		if isRunning[t.Machine] && t.State == saltpeter.Granted {
+		if isRunning[t.Machine] && t.State == model.Granted {
 			reports = append(reports, w.newReport(t.Ref.Target, w.newStartedUpdate(t.Machine)))
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
 // A job with "use_wrapper: false" has Salt run its command directly. No wrapper connects to the cluster, so the leader
@@ -27,17 +27,17 @@ type DirectLauncher interface {
 	// deadline. It returns the machines that certainly did not receive the command. The caller may retry those machines
 	// with the same launch ID.
 	Execute(
-		ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
+		ctx context.Context, launch *model.Launch, job *model.Job, deadline time.Time,
 	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
-	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.WrapperlessResult, error)
+	Returned(ctx context.Context, launch *model.Launch, job *model.Job) ([]model.WrapperlessResult, error)
 	// Running asks the machines whether the command is still running, and returns those that say yes. An error means
 	// that no machine could be asked.
-	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
+	Running(ctx context.Context, launch *model.Launch, machines []string) ([]string, error)
 	// Stop asks the machines to stop the command. If hard is true, the command must be ended immediately. The scheduler
 	// sets hard only after a first request has not worked.
-	Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error
+	Stop(ctx context.Context, launch *model.Launch, machines []string, hard bool) error
 }
 
 // wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process. It
@@ -47,11 +47,11 @@ type DirectLauncher interface {
 // After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
 	leader *leaderTermState
-	launch *saltpeter.Launch
-	job    *saltpeter.Job
+	launch *model.Launch
+	job    *model.Job
 	batch  *watchedLaunchBatch // the launch's entry in leader.silence, which detects machines that stop responding
 	// proposeEnds queues target outcomes for the run's controller to propose.
-	proposeEnds func([]saltpeter.TargetEnd)
+	proposeEnds func([]model.TargetEnd)
 	// proposedAt is the time when this node proposed the launch to the Raft log. It is zero if an earlier leader
 	// proposed the launch, in which case the command must not be sent.
 	proposedAt time.Time
@@ -81,7 +81,7 @@ const maxLocationAge = 10 * time.Second
 
 // locateNextBatch prepares the launcher for a command that can be sent only once. It comes before the launch is
 // committed, because a leader that died in between would leave the machines lost.
-func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
+func (r *runController) locateNextBatch(ctx context.Context, run *model.Run, job *model.Job) {
 	view := r.leader.state.View()
 	locator, ok := abilityOf[optional.MachineLocator](r.leader.launcherFor(view.Settings()))
 	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
@@ -90,8 +90,8 @@ func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run,
 	var machines []string
 	size := job.Batch.SizeFor(run.Counts.Total())
 	const firstTarget = 0
-	view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Waiting {
+	view.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
+		if t.State == model.Waiting {
 			machines = append(machines, t.Machine)
 		}
 		return len(machines) < size
@@ -102,7 +102,7 @@ func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run,
 
 // launchWithoutWrappers launches the run's next batch of machines, and has Salt execute the command on them directly.
 func (r *runController) launchWithoutWrappers(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
+	ctx context.Context, run *model.Run, job *model.Job,
 ) (controllerStepResult, error) {
 	r.locateNextBatch(ctx, run, job)
 	rulings := r.settleWaitingTargets(ctx, job)
@@ -116,9 +116,9 @@ func (r *runController) launchWithoutWrappers(
 	nextBatch := len(run.Batches)
 	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, nextBatch)
 	switch {
-	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict:
+	case err != nil && model.CodeOf(err) == model.CodeConflict:
 		// A node in the cluster is too old to support ExecuteBatch. End the waiting targets as not started.
-		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting)
+		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, "launch: "+err.Error(), model.Waiting)
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	case err != nil:
 		return stepAgain, fmt.Errorf("launch batch %d: %w", nextBatch, err)
@@ -130,7 +130,7 @@ func (r *runController) launchWithoutWrappers(
 }
 
 // adoptWrapperlessLaunch resumes polling for the results of the run's newest batch, which an earlier leader launched.
-func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
+func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *model.Run, job *model.Job) {
 	newest := run.Batches[len(run.Batches)-1]
 	alreadyHandled := r.lastWrapperless == newest.Launch
 	if alreadyHandled {
@@ -139,10 +139,10 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 	r.lastWrapperless = newest.Launch
 
 	// Rebuild the launch from the replicated state.
-	launch := &saltpeter.Launch{ID: newest.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
+	launch := &model.Launch{ID: newest.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
-		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
+		t, ok := view.Target(model.TargetRef{Run: run.Num, Target: i})
 		// Won is true from the permission to start until the final result. The nonce identifies who has the permission.
 		awaitsResult := ok && t.Won
 		if awaitsResult && t.Nonce.IsWrapperless() {
@@ -159,7 +159,7 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 // trackWrapperlessLaunch starts a goroutine that runs a wrapperlessLaunch. proposedAt is when this node proposed the
 // launch, or zero if an earlier leader did.
 func (r *runController) trackWrapperlessLaunch(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, proposedAt time.Time,
+	ctx context.Context, launch *model.Launch, job *model.Job, proposedAt time.Time,
 	rulings map[string]optional.Ruling,
 ) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
@@ -211,7 +211,7 @@ func (w *wrapperlessLaunch) run(ctx context.Context) {
 
 // wrapperlessLauncherFor returns the launcher that runs job without a wrapper. It returns nil if the job uses a
 // wrapper, or if the configured launcher does not support direct execution.
-func (l *leaderTermState) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
+func (l *leaderTermState) wrapperlessLauncherFor(job *model.Job) DirectLauncher {
 	if job.UseWrapper {
 		return nil
 	}
@@ -229,7 +229,7 @@ func (w *wrapperlessLaunch) launcher() (DirectLauncher, error) {
 }
 
 // narrowLaunchTo returns a copy of the launch that contains only the given targets.
-func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpeter.Launch {
+func (w *wrapperlessLaunch) narrowLaunchTo(targets []model.Target) *model.Launch {
 	part := *w.launch
 	part.Machines = nil
 	part.Targets = nil
@@ -241,17 +241,17 @@ func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpete
 	return &part
 }
 
-func (w *wrapperlessLaunch) newReport(target uint32, updates ...saltpeter.Update) saltpeter.Report {
-	return saltpeter.Report{
-		Ref:     saltpeter.TargetRef{Run: w.launch.Run, Target: target},
-		Nonce:   saltpeter.WrapperlessNonce(w.launch.ID),
+func (w *wrapperlessLaunch) newReport(target uint32, updates ...model.Update) model.Report {
+	return model.Report{
+		Ref:     model.TargetRef{Run: w.launch.Run, Target: target},
+		Nonce:   model.WrapperlessNonce(w.launch.ID),
 		Updates: updates,
 	}
 }
 
 // commitTargetReports records reports in the replicated state. A failure is only logged, because a later poll finds and
 // reports the same facts again.
-func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []saltpeter.Report) {
+func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []model.Report) {
 	if len(reports) == 0 {
 		return
 	}
@@ -262,11 +262,11 @@ func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []s
 
 // targetsAllowedToStart returns the launch's targets that have permission to start and have sent no final result. It
 // includes only those for which keep returns true.
-func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
+func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*model.Target) bool) (targets []model.Target) {
 	view := w.leader.state.View()
-	nonce := saltpeter.WrapperlessNonce(w.launch.ID)
+	nonce := model.WrapperlessNonce(w.launch.ID)
 	for _, i := range w.launch.Targets {
-		t, ok := view.Target(saltpeter.TargetRef{Run: w.launch.Run, Target: i})
+		t, ok := view.Target(model.TargetRef{Run: w.launch.Run, Target: i})
 		// The nonce identifies who has the permission. Won becomes false when the final result arrives.
 		holdsPermission := ok && t.Won && t.Nonce == nonce
 		if holdsPermission && keep(&t) {
@@ -276,6 +276,6 @@ func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*saltpeter.Target) b
 	return targets
 }
 
-func (w *wrapperlessLaunch) unfinishedTargets() []saltpeter.Target {
-	return w.targetsAllowedToStart(func(t *saltpeter.Target) bool { return !t.State.Final() })
+func (w *wrapperlessLaunch) unfinishedTargets() []model.Target {
+	return w.targetsAllowedToStart(func(t *model.Target) bool { return !t.State.Final() })
 }

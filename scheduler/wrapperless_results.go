@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // When Salt runs a command without a wrapper, each machine returns one result with all the output and the exit code.
@@ -47,7 +47,7 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		}
 
 		// A target is unconfirmed if it has no outcome yet, or only an assumed one.
-		unconfirmed := w.targetsAllowedToStart(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unconfirmed := w.targetsAllowedToStart(func(t *model.Target) bool { return !t.State.Final() || t.Presumed })
 		unfinished := w.unfinishedTargets()
 		now := w.leader.clock.now()
 		switch {
@@ -75,7 +75,7 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 
 // fetchAndRecordResults fetches the results that have arrived for the given targets, and records them in the replicated
 // state.
-func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirmed []saltpeter.Target) {
+func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirmed []model.Target) {
 	launcher, err := w.launcher()
 	if err != nil {
 		return
@@ -86,11 +86,11 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 	}
 
 	results = w.settleDeclines(ctx, results)
-	byMachine := make(map[string]*saltpeter.WrapperlessResult, len(results))
+	byMachine := make(map[string]*model.WrapperlessResult, len(results))
 	for i := range results {
 		byMachine[results[i].Machine] = &results[i]
 	}
-	var reports []saltpeter.Report
+	var reports []model.Report
 	for _, t := range unconfirmed {
 		if result := byMachine[t.Machine]; result != nil {
 			reports = append(reports, w.reportsFromResult(&t, result)...)
@@ -102,14 +102,14 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 // reportsFromResult converts a machine's result into the reports that a wrapper would have sent. It leaves out
 // everything that is already in the replicated state.
 func (w *wrapperlessLaunch) reportsFromResult(
-	t *saltpeter.Target, result *saltpeter.WrapperlessResult,
-) (reports []saltpeter.Report) {
+	t *model.Target, result *model.WrapperlessResult,
+) (reports []model.Report) {
 	if result.Declined { // the machine did not run the command
-		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: result.Text}
+		declined := model.Update{Kind: model.UpdateDeclined, Text: result.Text}
 		if result.Unmatched {
-			declined.Cause = saltpeter.EndUnmatched
+			declined.Cause = model.EndUnmatched
 		}
-		return []saltpeter.Report{w.newReport(t.Ref.Target, declined)}
+		return []model.Report{w.newReport(t.Ref.Target, declined)}
 	}
 
 	// If retries delayed the command, report when it really started, unless its start is already recorded.
@@ -133,7 +133,7 @@ func (w *wrapperlessLaunch) reportsFromResult(
 
 // updatesFromResult converts a machine's result into the updates that a wrapper would have sent. Output beyond
 // outputLimit bytes is dropped, and only its length is recorded.
-func updatesFromResult(result *saltpeter.WrapperlessResult, outputLimit int64) (updates []saltpeter.Update) {
+func updatesFromResult(result *model.WrapperlessResult, outputLimit int64) (updates []model.Update) {
 	output := result.Output
 	limit := max(outputLimit, 0)
 	if int64(len(output)) > limit {
@@ -144,18 +144,18 @@ func updatesFromResult(result *saltpeter.WrapperlessResult, outputLimit int64) (
 
 	seq := uint64(1)
 	for chunk := range slices.Chunk(output, maxChunkBytes) {
-		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: chunk})
+		updates = append(updates, model.Update{Kind: model.UpdateOutput, Seq: seq, Data: chunk})
 		seq++
 	}
 	if omitted > 0 {
-		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
+		updates = append(updates, model.Update{Kind: model.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
 		seq++
 	}
 
-	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Text: result.Text}
+	end := model.Update{Kind: model.UpdateResult, Seq: seq, Text: result.Text}
 	end.Code, end.Signal = exitCodeAndSignal(result.Code)
 	if result.TimedOut {
-		end.Cause = saltpeter.EndTimeout
+		end.Cause = model.EndTimeout
 	}
 	return append(updates, end)
 }

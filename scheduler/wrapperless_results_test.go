@@ -3,7 +3,7 @@ package scheduler
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestUpdatesFromResultKeepsWindowsCodes(t *testing.T) {
@@ -15,7 +15,7 @@ func TestUpdatesFromResultKeepsWindowsCodes(t *testing.T) {
 		{-1073741819, -1073741819, 0},
 		{0xFFFFFFFF, -1, 0},
 	} {
-		got := updatesFromResult(&saltpeter.WrapperlessResult{Code: c.saltCode}, 0)[0]
+		got := updatesFromResult(&model.WrapperlessResult{Code: c.saltCode}, 0)[0]
 		if got.Code != c.wantCode || got.Signal != c.wantSignal {
 			t.Errorf("%d: code %d and signal %d, want %d and %d", c.saltCode, got.Code, got.Signal, c.wantCode,
 				c.wantSignal)

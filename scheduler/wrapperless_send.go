@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // This file sends a command that Salt runs without a wrapper. Salt calls that publishing. A machine executes the
@@ -39,7 +39,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		}
 
 		if isLast {
-			w.markTargetsNotStarted(ctx, remaining, saltpeter.Update{Text: "launch failed: " + truncatedErrorText(err)})
+			w.markTargetsNotStarted(ctx, remaining, model.Update{Text: "launch failed: " + truncatedErrorText(err)})
 			return
 		}
 
@@ -54,7 +54,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 			w.recordMachinesAlive(remaining.Machines)
 		}
 		if isLate, reason := w.leader.isTooLateToStart(w.leader.state.View(), w.launch.Run); isLate {
-			w.markTargetsNotStarted(ctx, w.launchForUnreachedTargets(), saltpeter.Update{Text: reason})
+			w.markTargetsNotStarted(ctx, w.launchForUnreachedTargets(), model.Update{Text: reason})
 			return
 		}
 
@@ -94,7 +94,7 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time
 	unreached, err := launcher.Execute(ctx, launch, w.job, deadline)
 
 	// Tell the tracker of silent machines how the attempt went.
-	var wholeBatch *saltpeter.Launch // nil stands for all machines of the batch
+	var wholeBatch *model.Launch // nil stands for all machines of the batch
 	w.leader.silence.recordPublishAttempt(w.batch, wholeBatch, w.leader.clock.now(), err)
 
 	w.mu.Lock()
@@ -131,27 +131,27 @@ func (w *wrapperlessLaunch) batchIndexInRun() int {
 }
 
 // launchForUnreachedTargets returns a copy of the launch with only the targets that should still receive the command.
-func (w *wrapperlessLaunch) launchForUnreachedTargets() *saltpeter.Launch {
-	return w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return !t.Killing })
+func (w *wrapperlessLaunch) launchForUnreachedTargets() *model.Launch {
+	return w.narrowLaunchToUnreached(func(t model.Target) bool { return !t.Killing })
 }
 
 // narrowLaunchToUnreached returns a copy of the launch with only the unfinished targets that have not received the
 // command. It also omits any target for which the keep function returns false.
-func (w *wrapperlessLaunch) narrowLaunchToUnreached(keep func(saltpeter.Target) bool) *saltpeter.Launch {
+func (w *wrapperlessLaunch) narrowLaunchToUnreached(keep func(model.Target) bool) *model.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	excluded := func(t saltpeter.Target) bool { return !w.unpublished[t.Machine] || !keep(t) }
+	excluded := func(t model.Target) bool { return !w.unpublished[t.Machine] || !keep(t) }
 	return w.narrowLaunchTo(slices.DeleteFunc(unfinished, excluded))
 }
 
 // markTargetsNotStarted records a "not started" outcome for all of the remaining targets. The given update supplies the
 // cause and text. The caller must be sure that none of these targets received the command.
 func (w *wrapperlessLaunch) markTargetsNotStarted(
-	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
+	ctx context.Context, remaining *model.Launch, update model.Update,
 ) {
-	update.Kind = saltpeter.UpdateDeclined
-	var reports []saltpeter.Report
+	update.Kind = model.UpdateDeclined
+	var reports []model.Report
 	for _, targetIndex := range remaining.Targets {
 		reports = append(reports, w.newReport(targetIndex, update))
 	}
@@ -161,16 +161,16 @@ func (w *wrapperlessLaunch) markTargetsNotStarted(
 // markKilledTargetsNotStarted records a "not started" outcome for each target that was killed before the command
 // reached its machine.
 func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
-	killed := w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return t.Killing })
-	update := saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"}
+	killed := w.narrowLaunchToUnreached(func(t model.Target) bool { return t.Killing })
+	update := model.Update{Cause: model.EndKill, Text: "killed before it was started"}
 	w.markTargetsNotStarted(ctx, killed, update)
 }
 
 // markTargetsUnmatched ends the targets of the machines that have left the job, and never received the command.
 func (w *wrapperlessLaunch) markTargetsUnmatched(ctx context.Context, reasonByMachine map[string]string) {
-	departed := w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return reasonByMachine[t.Machine] != "" })
+	departed := w.narrowLaunchToUnreached(func(t model.Target) bool { return reasonByMachine[t.Machine] != "" })
 	if len(departed.Machines) > 0 {
-		update := saltpeter.Update{Cause: saltpeter.EndUnmatched, Text: reasonByMachine[departed.Machines[0]]}
+		update := model.Update{Cause: model.EndUnmatched, Text: reasonByMachine[departed.Machines[0]]}
 		w.markTargetsNotStarted(ctx, departed, update)
 	}
 }
@@ -183,12 +183,12 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	view := w.leader.state.View()
 	now := w.leader.options.Wall().UnixMilli()
 	remaining := w.launchForUnreachedTargets()
-	var reports []saltpeter.Report
+	var reports []model.Report
 	w.mu.Lock()
 	for i, machine := range remaining.Machines {
 		if maintenanceReason := view.KeptFrom(machine, now); maintenanceReason != "" {
 			targetIndex := remaining.Targets[i] // Targets has one entry for each of Machines
-			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: maintenanceReason}
+			declined := model.Update{Kind: model.UpdateDeclined, Text: maintenanceReason}
 			reports = append(reports, w.newReport(targetIndex, declined))
 			delete(w.unpublished, machine) // never send the command, even if the report fails
 		}
@@ -209,13 +209,13 @@ func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Dur
 }
 
 // newStartedUpdate returns a "command started" update for the given machine.
-func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
+func (w *wrapperlessLaunch) newStartedUpdate(machine string) model.Update {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// If sending the command needed retries, move the start time later by that delay. This keeps a Salt outage out of
 	// the command's duration. After a change of leader, the delay is unknown and counts as 0.
 	delayMillis := uint64(max(w.publishDelays[machine].Milliseconds(), 0))
-	return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
+	return model.Update{Kind: model.UpdateStarted, AtMillis: delayMillis}
 }
 
 // lastPublishedAt returns when the command was last delivered to a machine, as an activeTimeClock reading.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file handles kills and timeouts for commands that Salt runs without a wrapper. The leader asks machines to stop
@@ -25,7 +25,7 @@ type killAttemptState struct {
 
 // stopKilledCommands carries out pending kill requests by asking the affected machines to stop the command. It first
 // sends a soft stop. A later call sends a hard stop once the job's kill_grace period has passed.
-func (w *wrapperlessLaunch) stopKilledCommands(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
+func (w *wrapperlessLaunch) stopKilledCommands(ctx context.Context, unfinished []model.Target, now time.Duration) {
 	var needSoftStop, needHardStop []string
 	for i := range unfinished {
 		target := &unfinished[i]
@@ -79,9 +79,9 @@ func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, 
 // takeOverdueOutcomes returns a Killed or TimedOut outcome for each target whose result is overdue. Repeated calls
 // report the same target at most once per outcomeRetryDelay.
 func (w *wrapperlessLaunch) takeOverdueOutcomes(
-	unfinished []saltpeter.Target, now time.Duration,
-) []saltpeter.TargetEnd {
-	var ends []saltpeter.TargetEnd
+	unfinished []model.Target, now time.Duration,
+) []model.TargetEnd {
+	var ends []model.TargetEnd
 	for i := range unfinished {
 		target := &unfinished[i]
 		end := w.assumedOutcomeIfOverdue(target, now)
@@ -96,17 +96,17 @@ func (w *wrapperlessLaunch) takeOverdueOutcomes(
 // assumedOutcomeIfOverdue decides whether to stop waiting for a machine's result. It returns a Killed outcome if the
 // command was asked to stop at least assumeResultDelay ago, or a TimedOut outcome if the job's timeout expired that
 // long ago. Otherwise it returns nil.
-func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
-	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
+func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *model.Target, now time.Duration) *model.TargetEnd {
+	end := &model.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]
-	canTimeOut := t.State == saltpeter.Started && w.job.Timeout > 0
+	canTimeOut := t.State == model.Started && w.job.Timeout > 0
 	switch {
 	case kill != nil && now >= kill.noticedAt+assumeResultDelay:
-		end.State = saltpeter.Killed
+		end.State = model.Killed
 		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
 			t.Machine, assumeResultDelay)
 	case canTimeOut && now >= w.lastPublishedAt()+w.job.Timeout+assumeResultDelay:
-		end.State = saltpeter.TimedOut
+		end.State = model.TimedOut
 		end.Text = fmt.Sprintf(
 			"no result from %s within %s after the timeout of %s, the command may still run there",
 			t.Machine, assumeResultDelay, w.job.Timeout)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // BenchmarkRecords measures writing and syncing short records, to one file and to many.
@@ -29,7 +29,7 @@ func BenchmarkRecords(b *testing.B) {
 // indexedFeed seeks to the first requested event in constant time, like the real feed on disk.
 type indexedFeed struct{ *fakeNode }
 
-func (n *indexedFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (n *indexedFeed) Events(from uint64, yield func(model.Event) bool) error {
 	for _, e := range n.events[from-n.first:] {
 		if !yield(e) {
 			break
@@ -46,10 +46,10 @@ func BenchmarkOutput(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			n, l := setUpLogFiles(b)
-			ref := saltpeter.TargetRef{Run: 1}
+			ref := model.TargetRef{Run: 1}
 			n.outputs[ref] = strings.Repeat(line, 1<<20/len(line))
-			result := saltpeter.Event{
-				Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok",
+			result := model.Event{
+				Type: model.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok",
 			}
 			b.SetBytes(int64(len(n.outputs[ref])))
 			b.ReportAllocs()

@@ -1,8 +1,8 @@
 package sinks
 
 import (
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 const (
@@ -33,7 +33,7 @@ const (
 // eventWithLogName pairs an event with the name of the log file that it belongs in.
 type eventWithLogName struct {
 	name  string
-	event saltpeter.Event
+	event model.Event
 }
 
 // eventRange is the result of reading part of the cluster's event stream. It holds the events that need to be logged.
@@ -57,7 +57,7 @@ func (l *LogFiles) readEventRange(
 
 	logNames := make(map[string]bool)
 	textBytes, scanned := 0, 0
-	err := l.opts.Feed.Events(from, func(e saltpeter.Event) bool {
+	err := l.opts.Feed.Events(from, func(e model.Event) bool {
 		if e.Seq >= to {
 			return false // stop reading
 		}
@@ -69,7 +69,7 @@ func (l *LogFiles) readEventRange(
 		// before e, so that writing it does not move the cursor past e.
 		if e.Seq > events.next {
 			droppedCount := int(e.Seq - events.next)
-			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: droppedCount}
+			gap := model.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: droppedCount}
 			events.items = append(events.items, eventWithLogName{gapLogName, gap})
 			logNames[gapLogName] = true
 		}

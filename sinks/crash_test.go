@@ -9,27 +9,28 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // drawEvents generates interleaved events for a few jobs. Some outputs are larger than the write buffer.
-func drawEvents(t *rapid.T, n *fakeNode, count int) []saltpeter.Event {
-	var out []saltpeter.Event
+func drawEvents(t *rapid.T, n *fakeNode, count int) []model.Event {
+	var out []model.Event
 	for range count {
 		job := rapid.SampledFrom([]string{"a", "b", "c/d"}).Draw(t, "job")
 		num := len(n.outputs)
-		e := saltpeter.Event{
+		e := model.Event{
 			Job:     job,
 			Run:     fmt.Sprintf("%s_%d", job, num),
 			Machine: "m",
 			Millis:  baseMillis + int64(num),
-			Ref:     saltpeter.TargetRef{Run: uint64(num) + 1},
+			Ref:     model.TargetRef{Run: uint64(num) + 1},
 			State:   "ok",
 		}
-		e.Type = rapid.SampledFrom([]saltpeter.EventType{saltpeter.EventRunClaimed, saltpeter.EventMachineStarted,
-			saltpeter.EventMachineResult, saltpeter.EventMachineResult, saltpeter.EventRunFinished,
-			saltpeter.EventWindowSet}).Draw(t, "type")
+		e.Type = rapid.SampledFrom([]model.EventType{model.EventRunClaimed, model.EventMachineStarted,
+			model.EventMachineResult, model.EventMachineResult, model.EventRunFinished,
+			model.EventWindowSet}).Draw(t, "type")
 		lines := rapid.SampledFrom([]int{0, 1, 3, 200, 300}).Draw(t, "lines")
 		n.outputs[e.Ref] = strings.Repeat(fmt.Sprintf("%d: 10%%\r100%%\n", num), lines)
 		out = append(out, e)
@@ -108,10 +109,10 @@ func TestLogFilesRecoverFromCrashAtEachOperation(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(crashAt), 1))
 			n := newFakeNode("/logs")
 			faultyDisk, healthyDisk := newMemDisk(rng.IntN), newMemDisk(rng.IntN)
-			ref := saltpeter.TargetRef{Run: 1}
+			ref := model.TargetRef{Run: 1}
 			n.outputs[ref] = strings.Repeat("line\n", 500)
-			result := saltpeter.Event{
-				Type: saltpeter.EventMachineResult, Job: "b", Run: "b_1", Machine: "m", Ref: ref, State: "ok",
+			result := model.Event{
+				Type: model.EventMachineResult, Job: "b", Run: "b_1", Machine: "m", Ref: ref, State: "ok",
 			}
 			for range 3 {
 				n.add(claimedEvent("a"), claimedEvent("b"), result, finishedEvent("a"))
@@ -164,7 +165,7 @@ func TestLogFilesWriteNoDuplicatesDuringReplay(t *testing.T) {
 	if err := l.saveCursorOnShutdown(); err != nil {
 		t.Fatal(err)
 	}
-	var tail []saltpeter.Event
+	var tail []model.Event
 	n.withLock(func() { tail, n.events = n.events[1:], n.events[:1] })
 	l = n.newLogFiles()
 	drain(t, l)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // LogFiles writes events to the jobs' log files in batches, and keeps two cursors: l.current is the position after the

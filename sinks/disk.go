@@ -8,7 +8,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // fileID identifies a file independently of its name. The zero value means no file.

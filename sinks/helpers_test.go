@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -19,28 +19,28 @@ import (
 type fakeNode struct {
 	mu       sync.Mutex
 	first    uint64
-	events   []saltpeter.Event // sequence numbers start at first
-	outputs  map[saltpeter.TargetRef]string
-	gaps     map[saltpeter.TargetRef][]saltpeter.OutputGap
-	readErrs map[saltpeter.TargetRef]error // returned when a read reaches the end of the output
+	events   []model.Event // sequence numbers start at first
+	outputs  map[model.TargetRef]string
+	gaps     map[model.TargetRef][]model.OutputGap
+	readErrs map[model.TargetRef]error // returned when a read reaches the end of the output
 	feedErr  error
 	moved    chan struct{}
 	dir      string
 }
 
 func newFakeNode(dir string) *fakeNode {
-	return &fakeNode{first: 1, dir: dir, moved: make(chan struct{}), outputs: make(map[saltpeter.TargetRef]string),
-		gaps: make(map[saltpeter.TargetRef][]saltpeter.OutputGap), readErrs: make(map[saltpeter.TargetRef]error)}
+	return &fakeNode{first: 1, dir: dir, moved: make(chan struct{}), outputs: make(map[model.TargetRef]string),
+		gaps: make(map[model.TargetRef][]model.OutputGap), readErrs: make(map[model.TargetRef]error)}
 }
 
-func (n *fakeNode) add(events ...saltpeter.Event) {
+func (n *fakeNode) add(events ...model.Event) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, e := range events {
 		e.Seq = n.first + uint64(len(n.events))
 		// Set the sizes as the state machine does. An output with a read error gets one extra byte, so that a read
 		// reaches the error.
-		if e.Type == saltpeter.EventMachineResult && e.Stored == 0 {
+		if e.Type == model.EventMachineResult && e.Stored == 0 {
 			e.Stored = uint64(len(n.outputs[e.Ref]))
 			if n.readErrs[e.Ref] != nil {
 				e.Stored++
@@ -70,7 +70,7 @@ func (n *fakeNode) dropOldest(count int) {
 	n.first += uint64(count)
 }
 
-func (n *fakeNode) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (n *fakeNode) Events(from uint64, yield func(model.Event) bool) error {
 	n.mu.Lock()
 	events, err := n.events, n.feedErr
 	n.mu.Unlock()
@@ -94,7 +94,7 @@ func (n *fakeNode) Moved() <-chan struct{} {
 	return n.moved
 }
 
-func (n *fakeNode) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (n *fakeNode) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	text, err := n.outputs[ref], n.readErrs[ref]
@@ -111,7 +111,7 @@ func (n *fakeNode) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, er
 	return c, io.EOF
 }
 
-func (n *fakeNode) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
+func (n *fakeNode) Gaps(ref model.TargetRef) ([]model.OutputGap, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.gaps[ref], nil
@@ -180,12 +180,12 @@ func abbreviate(s string) string {
 // baseMillis is 2026-11-23 04:26:08 UTC in Unix milliseconds.
 const baseMillis = 1795407968000
 
-func claimedEvent(job string) saltpeter.Event {
-	return saltpeter.Event{Type: saltpeter.EventRunClaimed, Job: job, Run: job + "_1795407968", Millis: baseMillis}
+func claimedEvent(job string) model.Event {
+	return model.Event{Type: model.EventRunClaimed, Job: job, Run: job + "_1795407968", Millis: baseMillis}
 }
 
-func finishedEvent(job string) saltpeter.Event {
-	return saltpeter.Event{Type: saltpeter.EventRunFinished, Job: job, Run: job + "_1795407968", Millis: baseMillis}
+func finishedEvent(job string) model.Event {
+	return model.Event{Type: model.EventRunFinished, Job: job, Run: job + "_1795407968", Millis: baseMillis}
 }
 
 func startLine(job string) string {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -46,10 +46,10 @@ func runChild(dir string) {
 func setUpKillTest(dir string) (*fakeNode, *LogFiles) {
 	n := newFakeNode(filepath.Join(dir, "logs"))
 	for i := range 2000 {
-		ref := saltpeter.TargetRef{Run: uint64(i)}
+		ref := model.TargetRef{Run: uint64(i)}
 		n.outputs[ref] = strings.Repeat(fmt.Sprintf("%d: line\n", i), i%40*30)
-		n.add(saltpeter.Event{
-			Type:    saltpeter.EventMachineResult,
+		n.add(model.Event{
+			Type:    model.EventMachineResult,
 			Job:     fmt.Sprintf("job%d", i%7),
 			Run:     fmt.Sprintf("r_%d", i),
 			Machine: "m",

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestLogAndCursorFileModes(t *testing.T) {
@@ -118,11 +118,11 @@ func TestLogFilesWriteMoreFilesThanBatchLimit(t *testing.T) {
 func TestLogFilesWaitForPendingOutput(t *testing.T) {
 	for _, size := range []int{10, 100_000} { // the larger record is partly flushed before it has to wait
 		n, l := setUpLogFiles(t)
-		ref := saltpeter.TargetRef{Run: 1}
+		ref := model.TargetRef{Run: 1}
 		text := strings.Repeat("0123456789\n", size/10)
 		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrOutputPending
-		result := saltpeter.Event{
-			Type:    saltpeter.EventMachineResult,
+		result := model.Event{
+			Type:    model.EventMachineResult,
 			Job:     "a",
 			Run:     "a_1",
 			Machine: "m",
@@ -279,10 +279,10 @@ func (f *syncCountingFile) Sync() error {
 // If Run is canceled in the middle of a long record, the record is complete after the next start.
 func TestRunCanceledInsideRecord(t *testing.T) {
 	n, l := setUpLogFiles(t)
-	ref := saltpeter.TargetRef{Run: 1}
+	ref := model.TargetRef{Run: 1}
 	n.outputs[ref] = strings.Repeat("0123456789\n", 200_000)
-	n.add(saltpeter.Event{
-		Type:    saltpeter.EventMachineResult,
+	n.add(model.Event{
+		Type:    model.EventMachineResult,
 		Job:     "a",
 		Run:     "a_1",
 		Machine: "m",
@@ -310,7 +310,7 @@ type cancelingOutputs struct {
 	cancel    func()
 }
 
-func (e *cancelingOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (e *cancelingOutputs) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
 	e.readsLeft--
 	if e.readsLeft == 0 {
 		e.cancel()

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file copies a command's stored output into a log record. The stored output can have "gaps", where bytes were
@@ -22,9 +22,9 @@ type Renderer struct {
 
 	// These fields describe the record that is being written.
 	w        io.Writer
-	ref      saltpeter.TargetRef // the target whose output is read
-	ctxErr   func() error        // the Err method of the caller's context
-	writeErr error               // result of the last write to w
+	ref      model.TargetRef // the target whose output is read
+	ctxErr   func() error    // the Err method of the caller's context
+	writeErr error           // result of the last write to w
 
 	// The filter may reread a long line in the middle of a read, so reads and rereads need separate buffers.
 	readBuf, rereadBuf []byte
@@ -39,7 +39,7 @@ func NewRenderer(o OutputStore) *Renderer {
 
 // writeOutput writes a command's output as it was at the time of event e, and reports whether there was any. If the
 // output can't be read, it writes a note in brackets instead.
-func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Event) (hasOutput bool, err error) {
+func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *model.Event) (hasOutput bool, err error) {
 	if e.Stored == 0 && e.LeftOut == 0 {
 		return false, nil
 	}
@@ -86,7 +86,7 @@ func (r *Renderer) handleOutputError(ctx context.Context, err error, followsOutp
 
 // outputGapsAtEventTime returns the gaps that a command's output already had at the time of an event. omittedBytes is
 // the total size of the gaps at that time.
-func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
+func outputGapsAtEventTime(gaps []model.OutputGap, omittedBytes uint64) []model.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {
 			return gaps[:i]
@@ -121,7 +121,7 @@ func (r *Renderer) write(p []byte) error {
 
 // writeFilteredOutput writes the command's output up to offset storedBytes, with a placeholder line for each gap. It
 // drops text that is overwritten after a carriage return, such as old states of a progress bar.
-func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes int64) error {
+func (r *Renderer) writeFilteredOutput(gaps []model.OutputGap, storedBytes int64) error {
 	for _, g := range gaps {
 		if err := r.filterOutputUpTo(g.Offset); err != nil {
 			return err

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // The change feed is the cluster's ordered log of events. A Reader runs on the leader, and passes these events to one
@@ -54,18 +54,18 @@ const (
 type CursorStore interface {
 	// Mark loads the named reader's saved position in the event feed. In the result, Next is the sequence number of the
 	// first event to deliver, or 0 if no position has been saved yet.
-	Mark(name string) saltpeter.FeedReader
+	Mark(name string) model.FeedReader
 	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
 	// will have.
 	Begin() uint64
 	// Move saves a reader's cursor.
-	Move(ctx context.Context, r saltpeter.FeedReader) error
+	Move(ctx context.Context, r model.FeedReader) error
 }
 
 // Destination receives events from a Reader.
 type Destination interface {
 	// Wants reports whether the event should be delivered to this destination.
-	Wants(e *saltpeter.Event) bool
+	Wants(e *model.Event) bool
 	// Bring delivers events. It retries until each event is delivered or permanently rejected, and returns an error
 	// only if ctx is done.
 	Bring(ctx context.Context, events []Record, reporter StatusReporter) error
@@ -112,11 +112,11 @@ type Reader struct {
 	// it is 0, events are delivered as they arrive.
 	Every time.Duration
 
-	cursor           saltpeter.FeedReader // the current position and delivery problem
-	saved            saltpeter.FeedReader // the cursor as it was last saved
-	savedAt          time.Time            // time of the last save
-	oldestPending    uint64               // first event that a BackgroundWorker still has pending, or 0
-	hasWorkerProblem bool                 // the BackgroundWorker's last status had a problem
+	cursor           model.FeedReader // the current position and delivery problem
+	saved            model.FeedReader // the cursor as it was last saved
+	savedAt          time.Time        // time of the last save
+	oldestPending    uint64           // first event that a BackgroundWorker still has pending, or 0
+	hasWorkerProblem bool             // the BackgroundWorker's last status had a problem
 }
 
 // readerRound is the outcome of one round of a Reader's loop, in which it reads the feed and delivers the events.
@@ -262,12 +262,12 @@ func (r *Reader) initCursor(ctx context.Context) error {
 		if r.cursor.Next != 0 {
 			r.saved, r.savedAt = r.cursor, time.Now()
 			// A channel's first round tests the receiver again, so it can clear a problem of an earlier Reader.
-			r.hasWorkerProblem = r.cursor.Problem != "" && saltpeter.IsChannelReader(r.Name)
+			r.hasWorkerProblem = r.cursor.Problem != "" && model.IsChannelReader(r.Name)
 			return nil
 		}
 
 		// Create the cursor, and load it in the next iteration.
-		err := r.Marks.Move(ctx, saltpeter.FeedReader{Name: r.Name, Next: r.Marks.Begin()})
+		err := r.Marks.Move(ctx, model.FeedReader{Name: r.Name, Next: r.Marks.Begin()})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -293,7 +293,7 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 		maxEvents = maxCoalescedEvents
 	}
 
-	var candidate saltpeter.Event // reused for all calls of Wants, which rejects most events
+	var candidate model.Event // reused for all calls of Wants, which rejects most events
 	err = r.Feed.Records(next, func(e Record) bool {
 		if e.Seq < next {
 			return true
@@ -315,7 +315,7 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 
 // cursorForNextLeader returns the position in the event feed at which the next leader must resume. If the destination
 // has postponed any events, the position is that of the oldest postponed event.
-func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
+func (r *Reader) cursorForNextLeader() model.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {
 		resume.Next = min(resume.Next, r.oldestPending)

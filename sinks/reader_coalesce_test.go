@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // deliveryRecorder is a Destination that records the time and size of each delivery.
@@ -31,7 +31,7 @@ func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, re
 // each delivery.
 func TestReaderCoalescesEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.FeedReader{Name: "r", Next: 1}}
+		env := &fakeReaderEnv{moved: make(chan struct{}), cursor: model.FeedReader{Name: "r", Next: 1}}
 		recorder := &deliveryRecorder{fakeReaderEnv: env, start: time.Now()}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)

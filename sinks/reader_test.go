@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeReaderEnv is an in-memory change feed, cursor store and Destination for a Reader.
@@ -18,7 +18,7 @@ type fakeReaderEnv struct {
 	mu            sync.Mutex
 	events        []Record
 	moved         chan struct{}
-	cursor        saltpeter.FeedReader
+	cursor        model.FeedReader
 	movesToReject int // simulates a node whose version is too old for Move
 
 	delivered []uint64
@@ -29,7 +29,7 @@ func (env *fakeReaderEnv) add(seqs ...uint64) {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	for _, seq := range seqs {
-		env.events = append(env.events, Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunClaimed}})
+		env.events = append(env.events, Record{Event: model.Event{Seq: seq, Type: model.EventRunClaimed}})
 	}
 	close(env.moved)
 	env.moved = make(chan struct{})
@@ -53,7 +53,7 @@ func (env *fakeReaderEnv) Moved() <-chan struct{} {
 	return env.moved
 }
 
-func (env *fakeReaderEnv) Mark(string) saltpeter.FeedReader {
+func (env *fakeReaderEnv) Mark(string) model.FeedReader {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	return env.cursor
@@ -61,7 +61,7 @@ func (env *fakeReaderEnv) Mark(string) saltpeter.FeedReader {
 
 func (env *fakeReaderEnv) Begin() uint64 { return 1 }
 
-func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.FeedReader) error {
+func (env *fakeReaderEnv) Move(_ context.Context, r model.FeedReader) error {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	env.movesToReject--
@@ -72,7 +72,7 @@ func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.FeedReader) error 
 	return nil
 }
 
-func (env *fakeReaderEnv) Wants(e *saltpeter.Event) bool { return e.Seq%10 != 0 }
+func (env *fakeReaderEnv) Wants(e *model.Event) bool { return e.Seq%10 != 0 }
 
 func (env *fakeReaderEnv) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
 	for {
@@ -155,7 +155,7 @@ func (d *postponingDestination) Keep(context.Context, StatusReporter) WorkStatus
 func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 	for _, every := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.FeedReader{Name: "r", Next: 1}}
+			env := &fakeReaderEnv{moved: make(chan struct{}), cursor: model.FeedReader{Name: "r", Next: 1}}
 			env.add(1, 2, 3)
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)

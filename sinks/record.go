@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job's log file has one record for each event, in the format of the Python Saltpeter. A run on one machine looks
@@ -23,7 +23,7 @@ import (
 
 // gapEvent is the type of a placeholder event that marks a gap in a log. A gap occurs when the change feed drops events
 // before they are logged. The placeholder's Code field holds the number of dropped events.
-const gapEvent saltpeter.EventType = 0
+const gapEvent model.EventType = 0
 
 // These messages are the same as in the Python Saltpeter.
 const (
@@ -36,26 +36,26 @@ const (
 
 // writeRecord writes the log record for one event to w. The error is a write error, ErrOutputPending or the context's
 // error.
-func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *model.Event) error {
 	timestamp := formatTimestamp(e.Millis)
 	var err error
 	switch e.Type {
-	case saltpeter.EventRunClaimed:
+	case model.EventRunClaimed:
 		_, err = fmt.Fprintf(w, "###### Starting %s at %s ################\n", e.Run, timestamp)
-	case saltpeter.EventMachineStarted:
+	case model.EventMachineStarted:
 		_, err = fmt.Fprintf(w, "###### Starting %s on %s at %s ################\n", e.Run, e.Machine, timestamp)
-	case saltpeter.EventOverlap:
+	case model.EventOverlap:
 		_, err = fmt.Fprintf(w, "###### Overlap detected on %s at %s ################\n", e.BlockingRunID(), timestamp)
-	case saltpeter.EventNoTargets:
+	case model.EventNoTargets:
 		_, err = fmt.Fprintf(w, "!!!!!! No targets matched for %s !!!!!!\n", e.Run)
-	case saltpeter.EventLauncherError:
+	case model.EventLauncherError:
 		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n",
 			e.Run, timestamp, ApplyCarriageReturns(e.Text))
-	case saltpeter.EventSoftTimeout:
+	case model.EventSoftTimeout:
 		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
-	case saltpeter.EventRunFinished:
+	case model.EventRunFinished:
 		// If the job tolerates failures on some machines, e.Text has a remark about the outcome.
-		isOKOrFailed := e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()
+		isOKOrFailed := e.State == model.RunOK.String() || e.State == model.RunFailed.String()
 		if isOKOrFailed && e.Text != "" {
 			_, err = fmt.Fprintf(w, "!!!!!! %s: %s !!!!!!\n", e.Run, e.Text)
 		}
@@ -65,16 +65,16 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	case gapEvent:
 		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n",
 			droppedEventCount(e), timestamp)
-	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
+	case model.EventMachineResult, model.EventMachineMaintenance:
 		err = r.writeResult(ctx, w, e, timestamp)
 	}
 	return err
 }
 
 // droppedEventCount returns the number of events that a gapEvent represents.
-func droppedEventCount(gap *saltpeter.Event) int { return gap.Code }
+func droppedEventCount(gap *model.Event) int { return gap.Code }
 
-func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {
+func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *model.Event, timestamp string) error {
 	_, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n",
 		e.Machine, e.Run, e.Code)
 	if err != nil {
@@ -91,12 +91,12 @@ func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Ev
 // command did not exit by itself, a note at the end says why.
 //
 // It can fail with a write error, ErrOutputPending or the context's error.
-func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *model.Event) error {
 	switch {
-	case e.Type == saltpeter.EventMachineMaintenance:
+	case e.Type == model.EventMachineMaintenance:
 		_, err := io.WriteString(w, textMaintenance)
 		return err
-	case e.State == saltpeter.Unreachable.String():
+	case e.State == model.Unreachable.String():
 		_, err := io.WriteString(w, textUnreachable)
 		return err
 	}
@@ -110,14 +110,14 @@ func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpete
 
 // exitReasonNote returns the text to log after a command's output, or "" if there is none. If the command was killed,
 // timed out or was lost, the text says so.
-func exitReasonNote(e *saltpeter.Event, hasOutput bool) string {
+func exitReasonNote(e *model.Event, hasOutput bool) string {
 	text := ApplyCarriageReturns(e.Text)
 	switch e.State {
-	case saltpeter.Killed.String():
+	case model.Killed.String():
 		return noteInBrackets(cmp.Or(text, textKilled))
-	case saltpeter.TimedOut.String():
+	case model.TimedOut.String():
 		return noteInBrackets(cmp.Or(text, textTimeout))
-	case saltpeter.Lost.String():
+	case model.Lost.String():
 		if text == "" {
 			return noteInBrackets(textLost)
 		}
@@ -133,11 +133,11 @@ func exitReasonNote(e *saltpeter.Event, hasOutput bool) string {
 func noteInBrackets(text string) string { return "\n[" + text + "]\n" }
 
 // isLogged reports whether events of type t produce a record in a log file.
-func isLogged(t saltpeter.EventType) bool {
+func isLogged(t model.EventType) bool {
 	switch t {
-	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult,
-		saltpeter.EventRunFinished, saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
-		saltpeter.EventMachineMaintenance, saltpeter.EventSoftTimeout, gapEvent:
+	case model.EventRunClaimed, model.EventMachineStarted, model.EventMachineResult,
+		model.EventRunFinished, model.EventOverlap, model.EventNoTargets, model.EventLauncherError,
+		model.EventMachineMaintenance, model.EventSoftTimeout, gapEvent:
 		return true
 	default:
 		return false

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestFormatTimestamp(t *testing.T) {
@@ -32,14 +32,14 @@ func TestFormatTimestamp(t *testing.T) {
 // The expected records come from the format strings of log() in the Python Saltpeter.
 func TestRecordsMatchPythonFormat(t *testing.T) {
 	const runID, timestamp = "backup_1795407968", "2026-11-23 04:26:08.338000+00:00"
-	ref := func(target uint32) saltpeter.TargetRef { return saltpeter.TargetRef{Run: 7, Target: target} }
+	ref := func(target uint32) model.TargetRef { return model.TargetRef{Run: 7, Target: target} }
 	head := func(code string) string {
 		return "########## web1 from " + runID + " ################\n**** Exit Code " + code + " ******\n"
 	}
 	const tail = "\n####### END web1 from " + runID + " at " + timestamp + " #########\n"
-	result := func(target uint32, state saltpeter.TargetState, code int, text string) saltpeter.Event {
-		return saltpeter.Event{
-			Type:    saltpeter.EventMachineResult,
+	result := func(target uint32, state model.TargetState, code int, text string) model.Event {
+		return model.Event{
+			Type:    model.EventMachineResult,
 			Machine: "web1",
 			Ref:     ref(target),
 			Code:    code,
@@ -50,71 +50,71 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 	outputs := map[uint32]string{
 		1: "hello\nworld\n", 2: "no newline", 3: "10%\r50%\r100%\r\ndone\r\n", 4: "part", 5: "\xff\x00\xfe\n",
 	}
-	secondResult := result(1, saltpeter.OK, 0, "")
+	secondResult := result(1, model.OK, 0, "")
 	secondResult.Again = true
 	tests := []struct {
 		name  string // the record's name in the Python Saltpeter, if it has one
-		event saltpeter.Event
+		event model.Event
 		want  string
 	}{
-		{"start", saltpeter.Event{Type: saltpeter.EventRunClaimed},
+		{"start", model.Event{Type: model.EventRunClaimed},
 			"###### Starting " + runID + " at " + timestamp + " ################\n"},
-		{"machine_start", saltpeter.Event{Type: saltpeter.EventMachineStarted, Machine: "web1"},
+		{"machine_start", model.Event{Type: model.EventMachineStarted, Machine: "web1"},
 			"###### Starting " + runID + " on web1 at " + timestamp + " ################\n"},
-		{"overlap names the running instance", saltpeter.Event{Type: saltpeter.EventOverlap, Text: runID},
+		{"overlap names the running instance", model.Event{Type: model.EventOverlap, Text: runID},
 			"###### Overlap detected on " + runID + " at " + timestamp + " ################\n"},
-		{"no_machines", saltpeter.Event{Type: saltpeter.EventNoTargets, Text: "nothing matched"},
+		{"no_machines", model.Event{Type: model.EventNoTargets, Text: "nothing matched"},
 			"!!!!!! No targets matched for " + runID + " !!!!!!\n"},
-		{"test_ping_failed", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "no master\nat all"},
+		{"test_ping_failed", model.Event{Type: model.EventLauncherError, Text: "no master\nat all"},
 			"!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp +
 				" !!!!!!\nno master\nat all\n"},
 		{"test_ping_failed, text is CR-processed too",
-			saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "a\rb\r"},
+			model.Event{Type: model.EventLauncherError, Text: "a\rb\r"},
 			"!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nb\n"},
-		{"end", saltpeter.Event{Type: saltpeter.EventRunFinished, Code: 1, State: "failed"},
+		{"end", model.Event{Type: model.EventRunFinished, Code: 1, State: "failed"},
 			"###### Finished " + runID + " at " + timestamp + " ################\n"},
 		{"ours: not all machines had to be ok",
-			saltpeter.Event{Type: saltpeter.EventRunFinished, State: "ok", Text: "1 of 2 machines ok"},
+			model.Event{Type: model.EventRunFinished, State: "ok", Text: "1 of 2 machines ok"},
 			"!!!!!! " + runID + ": 1 of 2 machines ok !!!!!!\n###### Finished " + runID + " at " + timestamp +
 				" ################\n"},
 		{"what a run without machines says has a record of its own",
-			saltpeter.Event{Type: saltpeter.EventRunFinished, State: "no-targets", Text: "no machine matched"},
+			model.Event{Type: model.EventRunFinished, State: "no-targets", Text: "no machine matched"},
 			"###### Finished " + runID + " at " + timestamp + " ################\n"},
-		{"maintenance", saltpeter.Event{
-			Type: saltpeter.EventMachineMaintenance, Machine: "web1", Ref: ref(1), Text: "maintenance of all",
+		{"maintenance", model.Event{
+			Type: model.EventMachineMaintenance, Machine: "web1", Ref: ref(1), Text: "maintenance of all",
 		}, head("0") + "Target under maintenance" + tail},
-		{"machine_result", result(1, saltpeter.OK, 0, ""), head("0") + "hello\nworld\n" + tail},
+		{"machine_result", result(1, model.OK, 0, ""), head("0") + "hello\nworld\n" + tail},
 		{"machine_result, a second one", secondResult, head("0") + "hello\nworld\n" + tail},
-		{"machine_result without newline", result(2, saltpeter.Failed, 3, ""), head("3") + "no newline" + tail},
-		{"machine_result, CR", result(3, saltpeter.Failed, 252, ""), head("252") + "100%\ndone\n" + tail},
-		{"machine_result, any bytes", result(5, saltpeter.OK, 0, ""), head("0") + "\xff\x00\xfe\n" + tail},
-		{"machine_result without output", result(0, saltpeter.OK, 0, ""), head("0") + tail},
-		{"machine_result, negative code of an old wrapper", result(0, saltpeter.Failed, -15, ""), head("-15") + tail},
+		{"machine_result without newline", result(2, model.Failed, 3, ""), head("3") + "no newline" + tail},
+		{"machine_result, CR", result(3, model.Failed, 252, ""), head("252") + "100%\ndone\n" + tail},
+		{"machine_result, any bytes", result(5, model.OK, 0, ""), head("0") + "\xff\x00\xfe\n" + tail},
+		{"machine_result without output", result(0, model.OK, 0, ""), head("0") + tail},
+		{"machine_result, negative code of an old wrapper", result(0, model.Failed, -15, ""), head("-15") + tail},
 		{"machine_result of a machine that is down",
-			result(0, saltpeter.Unreachable, 255, "web1 did not respond: no answer"),
+			result(0, model.Unreachable, 255, "web1 did not respond: no answer"),
 			head("255") + "Target did not respond" + tail},
-		{"machine_result, 254 with its reason", result(0, saltpeter.NotStarted, 254, "launch failed: x"),
+		{"machine_result, 254 with its reason", result(0, model.NotStarted, 254, "launch failed: x"),
 			head("254") + "launch failed: x" + tail},
-		{"machine_result, killed by the user", result(4, saltpeter.Killed, 143, ""),
+		{"machine_result, killed by the user", result(4, model.Killed, 143, ""),
 			head("143") + "part\n[Job terminated by user request]\n" + tail},
 		{"machine_result, killed before execution",
-			result(0, saltpeter.Killed, 143, "killed before it was started, by ann"),
+			result(0, model.Killed, 143, "killed before it was started, by ann"),
 			head("143") + "\n[killed before it was started, by ann]\n" + tail},
-		{"machine_result, timeout", result(4, saltpeter.TimedOut, 124, "Job exceeded timeout of 90 seconds"),
+		{"machine_result, timeout", result(4, model.TimedOut, 124, "Job exceeded timeout of 90 seconds"),
 			head("124") + "part\n[Job exceeded timeout of 90 seconds]\n" + tail},
-		{"machine_result, timeout of an older wrapper", result(4, saltpeter.TimedOut, 124, ""),
+		{"machine_result, timeout of an older wrapper", result(4, model.TimedOut, 124, ""),
 			head("124") + "part\n[Job exceeded timeout]\n" + tail},
-		{"machine_result, lost", result(4, saltpeter.Lost, 253, "no heartbeat for 1m0s"),
+		{"machine_result, lost", result(4, model.Lost, 253, "no heartbeat for 1m0s"),
 			head("253") + "part\n[SALTPETER ERROR: Job lost connection - no heartbeat for 1m0s]\n" + tail},
-		{"ours: a remark on a result with output", result(4, saltpeter.Failed, 1, "no such\ruser"),
+		{"ours: a remark on a result with output", result(4, model.Failed, 1, "no such\ruser"),
 			head("1") + "part\n[user]\n" + tail},
-		{"ours: soft timeout", saltpeter.Event{Type: saltpeter.EventSoftTimeout, Machine: "web1"},
+		{"ours: soft timeout", model.Event{Type: model.EventSoftTimeout, Machine: "web1"},
 			"!!!!!! Soft timeout of " + runID + " on web1 at " + timestamp + " !!!!!!\n"},
-		{"nothing", saltpeter.Event{Type: saltpeter.EventSkipped, State: "maintenance"}, ""},
-		{"nothing", saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: "ann"}, ""},
-		{"nothing", saltpeter.Event{Type: saltpeter.EventConfigApplied}, ""},
-		{"nothing", saltpeter.Event{Type: saltpeter.EventWindowSet}, ""},
-		{"nothing for a type that this version doesn't know", saltpeter.Event{Type: 200}, ""},
+		{"nothing", model.Event{Type: model.EventSkipped, State: "maintenance"}, ""},
+		{"nothing", model.Event{Type: model.EventRunKilled, Actor: "ann"}, ""},
+		{"nothing", model.Event{Type: model.EventConfigApplied}, ""},
+		{"nothing", model.Event{Type: model.EventWindowSet}, ""},
+		{"nothing for a type that this version doesn't know", model.Event{Type: 200}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -144,7 +144,7 @@ func TestResultRecordOutput(t *testing.T) {
 	wide := strings.Repeat("x", 3*maxSegmentBytes+17)
 	tests := []struct {
 		name, output string
-		gaps         []saltpeter.OutputGap
+		gaps         []model.OutputGap
 		err          error
 		want         string
 	}{
@@ -153,14 +153,14 @@ func TestResultRecordOutput(t *testing.T) {
 		{"a wide line overwritten", wide + "\rshort\nnext", nil, nil, "short\nnext"},
 		{"a wide line overwrites", "short\r" + wide + "\r\nnext", nil, nil, wide + "\nnext"},
 		{"wide lines", wide + "\r" + wide + "y\r\n\r\n" + wide, nil, nil, wide + "y\n\n" + wide},
-		{"gap", "headtail", []saltpeter.OutputGap{{Offset: 4, Bytes: 1000}}, nil, "head\n[1000 bytes left out]\ntail"},
-		{"gap ends a line", "a\rhead\rtail", []saltpeter.OutputGap{{Offset: 6, Bytes: 5}}, nil,
+		{"gap", "headtail", []model.OutputGap{{Offset: 4, Bytes: 1000}}, nil, "head\n[1000 bytes left out]\ntail"},
+		{"gap ends a line", "a\rhead\rtail", []model.OutputGap{{Offset: 6, Bytes: 5}}, nil,
 			"head\n[5 bytes left out]\ntail"},
-		{"gaps at both ends", "mid", []saltpeter.OutputGap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil,
+		{"gaps at both ends", "mid", []model.OutputGap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil,
 			"\n[1 bytes left out]\nmid\n[2 bytes left out]\n"},
-		{"gaps in one place", "mid", []saltpeter.OutputGap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil,
+		{"gaps in one place", "mid", []model.OutputGap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil,
 			"m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
-		{"gap after a long beginning", long + "tail", []saltpeter.OutputGap{{Offset: int64(len(long)), Bytes: 9}}, nil,
+		{"gap after a long beginning", long + "tail", []model.OutputGap{{Offset: int64(len(long)), Bytes: 9}}, nil,
 			long + "\n[9 bytes left out]\ntail"},
 		{"gone", "", nil, ErrOutputGone, "[output is gone: this run was deleted to stay within the history limits]"},
 		{"gone meanwhile", "ab\rcd", nil, ErrOutputGone,
@@ -170,12 +170,12 @@ func TestResultRecordOutput(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			n, l := setUpLogFiles(t)
-			ref := saltpeter.TargetRef{Run: 1}
+			ref := model.TargetRef{Run: 1}
 			n.outputs[ref] = tt.output
 			n.gaps[ref] = tt.gaps
 			n.readErrs[ref] = tt.err
-			e := saltpeter.Event{
-				Type:    saltpeter.EventMachineResult,
+			e := model.Event{
+				Type:    model.EventMachineResult,
 				Job:     "j",
 				Run:     "j_1",
 				Machine: "m",

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // rotations lists the changes that logrotate and operators make to a log file, and their expected results.
@@ -145,7 +145,7 @@ func TestRotateDuringBatch(t *testing.T) {
 func TestRotateDoesNotSplitRecord(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	path := filepath.Join(n.dir, "a.log")
-	ref := saltpeter.TargetRef{Run: 1}
+	ref := model.TargetRef{Run: 1}
 	n.outputs[ref] = strings.Repeat("line\n", 100_000)
 	statCalls := 0
 	l.disk = &hookDisk{beforeStat: func() error {
@@ -155,8 +155,8 @@ func TestRotateDoesNotSplitRecord(t *testing.T) {
 		}
 		return nil
 	}}
-	result := saltpeter.Event{
-		Type:    saltpeter.EventMachineResult,
+	result := model.Event{
+		Type:    model.EventMachineResult,
 		Job:     "a",
 		Run:     "a_1",
 		Machine: "m",

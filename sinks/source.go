@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var (
@@ -22,7 +22,7 @@ type EventFeed interface {
 	// Events calls yield for each event in order, until yield returns false. The from argument is the sequence number
 	// of the first event. If that event was dropped, Events starts at the oldest remaining one. Events that are added
 	// during the call are not included.
-	Events(from uint64, yield func(saltpeter.Event) bool) error
+	Events(from uint64, yield func(model.Event) bool) error
 	// Bounds returns the sequence number of the oldest event in the feed, and the number that the next event will have.
 	Bounds() (first, next uint64)
 	// Moved returns a channel that is closed when events may have been added since the call.
@@ -34,14 +34,14 @@ type EventFeed interface {
 type OutputStore interface {
 	// Output reads a target's output into p, starting at offset off, like io.ReaderAt. It returns io.EOF at the end of
 	// the output. A target that exists but never stored any output counts as empty.
-	Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
+	Output(ref model.TargetRef, off int64, p []byte) (int, error)
 	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
-	Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error)
+	Gaps(ref model.TargetRef) ([]model.OutputGap, error)
 }
 
 // Record is an event from the change feed, together with its encoded bytes. Those bytes are the same on every node.
 type Record struct {
-	saltpeter.Event
+	model.Event
 	Stored []byte
 }
 

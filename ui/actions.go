@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file handles the forms that change something, such as starting a job. Each form has a formAction, which
@@ -99,7 +99,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 			return "", err
 		}
 		if len(machines) == 0 {
-			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run failed")
+			return "", model.Errorf(model.CodeConflict, "no machine of that run failed")
 		}
 	case "alike": // the machines that failed in the same way as the one in the field "like"
 		parent = r.PostFormValue("parent")
@@ -113,11 +113,11 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 			return "", err
 		}
 		if len(machines) == 0 {
-			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run matches")
+			return "", model.Errorf(model.CodeConflict, "no machine of that run matches")
 		}
 	}
 
-	id, err := startNowOrLater(ctx, pageReq, r, saltpeter.StartRequest{
+	id, err := startNowOrLater(ctx, pageReq, r, model.StartRequest{
 		Job:        job,
 		Key:        idempotencyKey(pageReq, r, job),
 		Note:       r.PostFormValue("note"),

@@ -6,9 +6,9 @@ import (
 	"html"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Commands write their output for a terminal, with ANSI escape sequences for colors and cursor movement. This file
@@ -37,7 +37,7 @@ const maxEscapeLen = 512
 // renderWithGaps appends the HTML for a chunk of output to b, and returns the number of bytes consumed. The chunk
 // begins at the given offset in the output. Wherever output was dropped, it inserts a line that says so.
 func (a *ansiRenderer) renderWithGaps(
-	b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.OutputGap, isLastChunk bool,
+	b *bytes.Buffer, text []byte, offset int64, gaps []model.OutputGap, isLastChunk bool,
 ) (consumed int) {
 	parts := api.Stretches(text, offset, gaps, isLastChunk) // the text, split at each gap
 	for i, part := range parts {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func renderANSI(text string) string {
@@ -19,7 +19,7 @@ func renderANSI(text string) string {
 // The partial lines on both sides of a gap must not be joined, wherever the chunk boundary falls.
 func TestRenderOutputMarksGaps(t *testing.T) {
 	const text = "row 1 dele9 deleted\n"
-	gaps := []saltpeter.OutputGap{{Offset: 10, Bytes: 148}}
+	gaps := []model.OutputGap{{Offset: 10, Bytes: 148}}
 	const want = "row 1 dele\n<span class=\"dim\">[148 bytes left out]</span>\n9 deleted\n"
 	for cut := range len(text) {
 		var b bytes.Buffer

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // BenchmarkPage measures the uncached rendering of each page with 1,500 jobs.
@@ -92,20 +92,20 @@ func BenchmarkPageOfLargeRun(b *testing.B) {
 
 func addSuccessfulRun(b *testing.B, store *apptest.Store, machines []string) (id string) {
 	b.Helper()
-	request := saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(rand.Uint64())}
+	request := model.StartRequest{Job: "j", Key: fmt.Sprint(rand.Uint64())}
 	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines})
 	store.MustApply(&fsm.ExecuteBatch{Run: num})
-	var reports []saltpeter.Report
-	store.View().TargetsOf(num, 0, func(t saltpeter.Target) bool {
-		updates := []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: 1}}
-		reports = append(reports, saltpeter.Report{Ref: t.Ref, Nonce: t.Nonce, Updates: updates})
+	var reports []model.Report
+	store.View().TargetsOf(num, 0, func(t model.Target) bool {
+		updates := []model.Update{{Kind: model.UpdateStarted}, {Kind: model.UpdateResult, Seq: 1}}
+		reports = append(reports, model.Report{Ref: t.Ref, Nonce: t.Nonce, Updates: updates})
 		return true
 	})
 	store.MustApply(&fsm.Report{Reports: reports})
 
 	run, _ := store.View().Run(num)
-	if run.State != saltpeter.RunOK {
+	if run.State != model.RunOK {
 		b.Fatalf("the run is %s", run.State)
 	}
 	return run.ID

@@ -3,7 +3,7 @@ package ui
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // execRunsData is the template data of the page that lists one-off commands from spctl exec. The page is at
@@ -23,5 +23,5 @@ func (p *page) HasExecRuns() bool { return p.state.HasExecRuns() }
 // under the name "exec", unless a real job has that name.
 func (p *page) isExecPseudoJob(job string) bool {
 	_, isRealJob := p.state.View.Job(job)
-	return job == saltpeter.ExecJob && !isRealJob
+	return job == model.ExecJob && !isRealJob
 }

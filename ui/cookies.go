@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 // browserZone returns the browser's time zone, which the page's JavaScript stores in a cookie. The default is UTC.

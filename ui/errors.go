@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // requirePermission returns a handler that calls handle only if the user has the given permission. If the user lacks
@@ -33,11 +33,11 @@ func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 	problem := api.NewProblem(err)
 	problem.RequestID = w.Header().Get("X-Request-Id")
 	isNavigation := r.Method == http.MethodGet && !isJavaScriptRequest(r)
-	if problem.Code == saltpeter.CodeUnauthenticated && isNavigation {
+	if problem.Code == model.CodeUnauthenticated && isNavigation {
 		http.Redirect(w, r, buildURL("/ui/login", "back", r.URL.RequestURI()), http.StatusSeeOther)
 		return
 	}
-	if problem.Code == saltpeter.CodeInternal {
+	if problem.Code == model.CodeInternal {
 		u.log.Error("page failed", "path", r.URL.EscapedPath(), "err", err)
 	}
 	u.sendStandalonePage(w, r, problem.Status, problem.Title, "problem", problem)

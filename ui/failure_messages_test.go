@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestPagesShowEachValueOfSimilarErrors(t *testing.T) {
@@ -68,7 +68,7 @@ func TestOverviewKeepsDifferentCausesApart(t *testing.T) {
 				f := newBackupFleet()
 				f.addFailedRun("backup", time.Hour, "xo", test.first+"\ncleaning up")
 				run := f.addFailedRun("sync", time.Hour, "ox", test.second+"\ncleaning up")
-				f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Code = test.secondCode })
+				f.UpdateTarget(run.Num, 1, func(t *model.Target) { t.Code = test.secondCode })
 				page := assertPageContains(t, newHandler(t, f), "/ui/", "2 new problems", test.first, test.second)
 				if strings.Contains(page, "cleaning up") {
 					t.Error("the last line is shown as a cause")
@@ -96,11 +96,11 @@ func testSearchFindsEveryShownMessage(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", 3*time.Hour, "x", "\x1b[31merror:\x1b[0m disk full\n\x1b[0m\n")
 	timedOut := f.addRun("backup", f.ago(2*time.Hour), "x")
-	f.UpdateTarget(timedOut.Num, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.TimedOut
+	f.UpdateTarget(timedOut.Num, 0, func(t *model.Target) {
+		t.State = model.TimedOut
 		t.Text = "Job exceeded timeout of 1 seconds"
 	})
-	f.EndRun(f.AddRun("sync", f.ago(time.Hour)).Num, saltpeter.RunLaunchFailed, "no master answers")
+	f.EndRun(f.AddRun("sync", f.ago(time.Hour)).Num, model.RunLaunchFailed, "no master answers")
 	h := newHandler(t, f)
 	for _, query := range []string{"error:+disk+full", "exceeded+timeout", "no+master"} {
 		assertPageContains(t, h, "/ui/runs?q="+query, "data-still>1 run ")

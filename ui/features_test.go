@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertPageContains fetches a page, checks that it has status 200 and contains all texts, and returns its body.
@@ -29,7 +29,7 @@ func assertPageContains(t *testing.T, h http.Handler, path string, texts ...stri
 
 func newDeployFleet() *fakeFleet {
 	f := newSampleFleet()
-	f.AddJob("deploy", func(j *saltpeter.JobStatus) {
+	f.AddJob("deploy", func(j *model.JobStatus) {
 		j.Job.Parameters = map[string]string{"COLOR": "blue|green", "VERSION": `\d+\.\d+`}
 		j.Job.Env = map[string]string{"COLOR": "blue"}
 	})
@@ -77,7 +77,7 @@ func TestStartFormSetsParameters(t *testing.T) {
 
 func TestRerunKeepsParameters(t *testing.T) {
 	f := newDeployFleet()
-	r := f.addRun("deploy", f.ago(time.Hour), "ox", func(r *saltpeter.Run) {
+	r := f.addRun("deploy", f.ago(time.Hour), "ox", func(r *model.Run) {
 		r.Parameters = map[string]string{"COLOR": "green", "VERSION": "1.4"}
 	})
 	h := newHandler(t, f)
@@ -120,7 +120,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/resources", "No resources")
 	holder := f.addRun("backup_databases", f.ago(time.Minute), "s")
 	run := f.addRun("rotate_certs", f.ago(time.Minute), "ww")
-	f.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
+	f.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Most: 1}} })
 	f.BlockOnResource(run, holder, "oracle")
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (2nd in line)</a>`,
@@ -131,7 +131,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 		"The waiting machines will not start")
 	assertPageContains(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 slot in use",
 		`href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
-	f.UpdateTarget(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
+	f.UpdateTarget(run.Num, 0, func(m *model.Target) { m.State = model.Started })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
 	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>rotate_certs is running on 1 of 2 machines</h1>",
@@ -140,18 +140,18 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 
 func TestJobPageDescribesSettings(t *testing.T) {
 	f := newSampleFleet()
-	f.AddJob("much", func(s *saltpeter.JobStatus) {
+	f.AddJob("much", func(s *model.JobStatus) {
 		j := s.Job
 		j.Schedule.Hour, j.Schedule.Except = "3", "holidays(25 dec),2026-12-24"
 		j.AfterAll = []string{"rotate_certs", "backup_databases"}
 		j.AfterFailure = "rotate_certs"
-		j.Queue = saltpeter.QueueReplace
+		j.Queue = model.QueueReplace
 		j.StartWithin = time.Hour
 		j.Uses = []string{"oracle"}
-		j.Limits = saltpeter.Limits{
-			"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited,
+		j.Limits = model.Limits{
+			"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": model.Unlimited,
 		}
-		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
+		j.Secrets = map[string]model.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
 	})
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24",
 		"Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start",
@@ -164,8 +164,8 @@ func TestRunPageShowsPredecessorOutcome(t *testing.T) {
 	for outcome, want := range map[string]string{"x": "a failure of rotate_certs", "o": "a success of rotate_certs"} {
 		f := newSampleFleet()
 		predecessor := f.addRun("rotate_certs", f.ago(time.Hour), outcome)
-		r := f.addRun("backup_databases", f.ago(time.Minute), "o", func(r *saltpeter.Run) {
-			r.Cause, r.Parent = saltpeter.CauseAfter, predecessor.ID
+		r := f.addRun("backup_databases", f.ago(time.Minute), "o", func(r *model.Run) {
+			r.Cause, r.Parent = model.CauseAfter, predecessor.ID
 		})
 		f.assertRunPageContains(t, r, want)
 	}
@@ -188,23 +188,23 @@ func TestPagesShowExecRuns(t *testing.T) {
 	if strings.Contains(assertPageContains(t, newHandler(t, f), "/ui/jobs"), "One-off commands") {
 		t.Error("the job list shows one-off commands although there are none")
 	}
-	job := saltpeter.Job{
-		Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>",
+	job := model.Job{
+		Name: model.ExecJob, Group: model.ExecJob, OneOff: true, Command: "uptime <now>",
 		Targets: []string{"m[12]"}, TargetType: "glob", User: "nobody", Cwd: "/srv/<a>",
 		Env: map[string]string{"TOKEN": "hunter2"},
 	}
-	req := saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}}
-	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, job, req)
+	req := model.StartRequest{Job: model.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}}
+	r, err := f.Exec(t.Context(), model.Actor{Name: "mira"}, job, req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", "uptime &lt;now&gt;")
 	assertPageContains(t, h, "/ui/jobs", `<a href="/ui/jobs/exec">One-off commands</a>`)
-	f.UpdateTarget(r.Num, 0, func(m *saltpeter.Target) {
-		m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli()
+	f.UpdateTarget(r.Num, 0, func(m *model.Target) {
+		m.State, m.EndedMillis = model.Failed, f.Now().UnixMilli()
 	})
-	f.UpdateTarget(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
+	f.UpdateTarget(r.Num, 1, func(m *model.Target) { m.State, m.EndedMillis = model.OK, f.Now().UnixMilli() })
 	h = newHandler(t, f)
 	const scope = "on m[12] (2 machines) as nobody in /srv/&lt;a&gt;"
 	assertPageContains(t, h, "/ui/activity", scope)
@@ -228,7 +228,7 @@ func TestPagesShowExecRuns(t *testing.T) {
 
 func TestStartFormDescribesParameters(t *testing.T) {
 	f := newSampleFleet()
-	f.AddJob("deploy", func(j *saltpeter.JobStatus) {
+	f.AddJob("deploy", func(j *model.JobStatus) {
 		j.Job.Parameters = map[string]string{"COLOR": "blue|green", "VERSION": `\d+`, "MSG": ".*", "WHY": "(?s).+"}
 		j.Job.ParameterDescriptions = map[string]string{"COLOR": "the idle half", "VERSION": "a <release>"}
 	})
@@ -239,7 +239,7 @@ func TestStartFormDescribesParameters(t *testing.T) {
 
 func TestNotificationsPageDoesNotCallRemovedJobOK(t *testing.T) {
 	f := newSampleFleet()
-	f.SetAlerts(nil, saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "gone", Text: "the job was removed"})
+	f.SetAlerts(nil, model.Event{Type: model.EventAlertEnded, Job: "gone", Text: "the job was removed"})
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/notifications", ">removed<"), ">ok again<")
 }
 

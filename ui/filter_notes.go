@@ -8,7 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // A user who misspells a name, such as a job's, would get an empty list or a bare 404 page. This file builds the notes

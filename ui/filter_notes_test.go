@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func assertErrorPageContains(t *testing.T, h http.Handler, path string, status int, texts ...string) {
@@ -26,7 +26,7 @@ func assertErrorPageContains(t *testing.T, h http.Handler, path string, status i
 
 func TestPagesSuggestSimilarNames(t *testing.T) {
 	f := newBackupFleet()
-	f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) { r.Actor, r.Cause = "mira", "manual" })
+	f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) { r.Actor, r.Cause = "mira", "manual" })
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/runs?job=back&state=failed", "data-still>No job is named back<",
 		`Did you mean <a href="/ui/runs?job=backup&amp;state=failed">backup</a>?`)
@@ -79,7 +79,7 @@ func TestRunListShowsInvalidSearchInForm(t *testing.T) {
 
 func TestGoToPagePrefersNamesAndToleratesTypos(t *testing.T) {
 	f := newBackupFleet()
-	f.AddJob("ping", func(j *saltpeter.JobStatus) { j.Job.Command = "ping db-07" })
+	f.AddJob("ping", func(j *model.JobStatus) { j.Job.Command = "ping db-07" })
 	f.AddJob("db-07-dump", nil)
 	f.AddRun("sync", f.ago(time.Hour), "db-07.example.net", "db-08.example.net")
 	h := newHandler(t, f)
@@ -98,6 +98,6 @@ func TestGoToPagePrefersNamesAndToleratesTypos(t *testing.T) {
 	} {
 		assertPageContains(t, h, "/ui/goto?q="+url.QueryEscape(query), `id="hits"><a href="`+wantURL+`"`)
 	}
-	viewer := f.createToken(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, model.RoleViewer)
 	assertOmits(t, get(t, h, "/ui/goto?q=maintenance+db-*", "Authorization", viewer).Body.String(), "scope=")
 }

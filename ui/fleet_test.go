@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeFleet is a fake node with a small state. Tests serve it through a real API server.
@@ -31,24 +31,24 @@ type fakeFleet struct {
 // newSampleFleet returns a fleet with a failing job, a running job and a paused job.
 func newSampleFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.SampleNode()}
-	f.Configure(func(s *saltpeter.Settings) {
-		s.Channels = []saltpeter.Channel{
+	f.Configure(func(s *model.Settings) {
+		s.Channels = []model.Channel{
 			{Name: "chat", Kind: "webhook", URLs: []string{"https://chat.example.org/secret"}},
 			{Name: "ops", Kind: "email", To: []string{"ops@example.org"}},
 		}
 	})
 	f.SetReaders(
-		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
-		saltpeter.FeedReader{
-			Name:    saltpeter.ReaderHeartbeat,
-			Problem: saltpeter.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
+		model.FeedReader{Name: model.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
+		model.FeedReader{
+			Name:    model.ReaderHeartbeat,
+			Problem: model.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
 		},
 	)
-	f.SetAlerts([]saltpeter.JobAlert{
+	f.SetAlerts([]model.JobAlert{
 		{
 			Job:   "backup_databases",
 			Group: "db",
-			Alert: saltpeter.Alert{Kind: "failed", Text: "2 of 3 failed", Channels: []string{"ops"}},
+			Alert: model.Alert{Kind: "failed", Text: "2 of 3 failed", Channels: []string{"ops"}},
 		},
 	})
 	return f
@@ -75,7 +75,7 @@ func (f *fakeFleet) Read(ctx context.Context, stale bool) (summary.View, error) 
 	return countingView{v, f}, err
 }
 
-func (f *fakeFleet) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (f *fakeFleet) Output(ctx context.Context, ref model.TargetRef) (summary.Output, error) {
 	if f.isOutputSlow {
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -89,7 +89,7 @@ type countingView struct {
 	f *fakeFleet
 }
 
-func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+func (v countingView) Jobs(after string, yield func(model.JobStatus) bool) {
 	v.f.jobScans.Add(1)
 	v.View.Jobs(after, yield)
 }
@@ -97,18 +97,18 @@ func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
 // waiting, b busy, n not started, c canceled and s started.
 func (f *fakeFleet) addRun(
-	job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run),
-) *saltpeter.Run {
-	states := map[rune]saltpeter.TargetState{
-		'o': saltpeter.OK,
-		'x': saltpeter.Failed,
-		'k': saltpeter.Killed,
-		'n': saltpeter.NotStarted,
-		'c': saltpeter.NotStarted,
-		'm': saltpeter.InMaintenance,
-		'b': saltpeter.Overlapping,
-		'w': saltpeter.Waiting,
-		's': saltpeter.Started,
+	job string, started time.Time, outcomes string, edits ...func(*model.Run),
+) *model.Run {
+	states := map[rune]model.TargetState{
+		'o': model.OK,
+		'x': model.Failed,
+		'k': model.Killed,
+		'n': model.NotStarted,
+		'c': model.NotStarted,
+		'm': model.InMaintenance,
+		'b': model.Overlapping,
+		'w': model.Waiting,
+		's': model.Started,
 	}
 	machines := make([]string, len(outcomes))
 	for i := range machines {
@@ -119,10 +119,10 @@ func (f *fakeFleet) addRun(
 		edit(r)
 	}
 	for i, outcome := range outcomes {
-		f.UpdateTarget(r.Num, i, func(t *saltpeter.Target) {
+		f.UpdateTarget(r.Num, i, func(t *model.Target) {
 			t.State = states[outcome]
 			if outcome == 'c' {
-				t.EndReason = saltpeter.ReasonCanceled
+				t.EndReason = model.ReasonCanceled
 			}
 			if t.State.Final() {
 				t.EndedMillis = started.Add(time.Minute).UnixMilli()
@@ -165,7 +165,7 @@ func (fakeMembers) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Level: "warn", Check: "disk", Text: "the disk is full to 91 %"}}}, nil
 }
 
-func (m fakeMembers) Transfer(_ context.Context, _ saltpeter.Actor, to string) (api.Transferred, error) {
+func (m fakeMembers) Transfer(_ context.Context, _ model.Actor, to string) (api.Transferred, error) {
 	m.f.transferredTo = to
 	return api.Transferred{}, nil
 }
@@ -181,7 +181,7 @@ func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched,
 	return api.Matched{}, nil
 }
 
-func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+func (f fakeMachines) MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error) {
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
@@ -206,13 +206,13 @@ func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 }
 
 // createToken turns on token authentication, and returns the Authorization header for a new token with the role.
-func (f *fakeFleet) createToken(t *testing.T, role saltpeter.Role, groups ...string) string {
+func (f *fakeFleet) createToken(t *testing.T, role model.Role, groups ...string) string {
 	t.Helper()
 	secret := api.NewSecret()
-	f.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
-	token := saltpeter.Token{Name: strings.ToLower(role.String()), Role: role, Hash: saltpeter.DigestOf([]byte(secret))}
+	f.Configure(func(s *model.Settings) { s.Auth = "token" })
+	token := model.Token{Name: strings.ToLower(role.String()), Role: role, Hash: model.DigestOf([]byte(secret))}
 	token.Groups = groups
-	if _, err := f.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
+	if _, err := f.PutToken(t.Context(), model.Actor{}, token); err != nil {
 		t.Fatal(err)
 	}
 	return "Bearer " + secret

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // formatNumber formats n with thousands separators, such as "3,209".
@@ -97,13 +97,13 @@ func abbreviateCommand(command string) string {
 }
 
 // formatLimits formats a command's resource limits, such as "memory 2 GiB, nofile 65,536".
-func formatLimits(limits saltpeter.Limits) string {
+func formatLimits(limits model.Limits) string {
 	formatSeconds := func(seconds int64) string { return formatDuration(seconds * 1000) }
 	return units.FormatLimits(limits, formatSeconds, formatNumber, formatSize)
 }
 
 // secretSource describes where a machine reads the value of a secret: a key in Salt's pillar data, or a file.
-func secretSource(s saltpeter.Secret) string {
+func secretSource(s model.Secret) string {
 	if s.Pillar != "" {
 		return "pillar " + s.Pillar
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // "Go to" is a quick search across the whole UI. The user types a few letters, such as "back", and gets a list of
@@ -91,7 +91,7 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 func (p *page) searchNamesOrSimilar(ctx context.Context, text string) (api.Names, error) {
 	names, err := p.state.SearchNames(ctx, text)
 	isFound := len(names.Jobs)+len(names.Machines)+len(names.Runs)+len(names.RemovedJobs) > 0
-	if err != nil || isFound || saltpeter.IsPattern(text) {
+	if err != nil || isFound || model.IsPattern(text) {
 		return names, err
 	}
 	return p.state.SimilarNames(ctx, text), nil
@@ -185,7 +185,7 @@ func nameMatchRank(name, query string) int {
 // searchHitsForPattern returns up to two search results for a pattern such as "db-*". One links to the runs on the
 // matching machines. The other links to the runs of the matching jobs.
 func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits []quickSearchHit) {
-	if !saltpeter.IsPattern(pattern) {
+	if !model.IsPattern(pattern) {
 		return nil
 	}
 	addIfMatching := func(kind, title string, names []string) {
@@ -206,7 +206,7 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 // matchingNames returns the names that match a wildcard pattern such as "db-*".
 func matchingNames(pattern string, names []string) (matching []string) {
 	for _, name := range names {
-		if saltpeter.MatchPattern(pattern, name) {
+		if model.MatchPattern(pattern, name) {
 			matching = append(matching, name)
 		}
 	}
@@ -216,9 +216,9 @@ func matchingNames(pattern string, names []string) (matching []string) {
 func (p *page) describeRun(r *api.RunSummary) string {
 	at := p.timeText(r.Started)
 	switch r.State {
-	case saltpeter.StartPlanned:
+	case model.StartPlanned:
 		return "planned for " + at
-	case saltpeter.StartSkipped, saltpeter.StartCanceled:
+	case model.StartSkipped, model.StartCanceled:
 		return r.State + ", was planned for " + at
 	default:
 		return stateLabel(r.State) + ", started " + at

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The "Go to" search (goto.go) returns a list of links, called hits. This file builds the hits that offer an action,
@@ -100,7 +100,7 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	}
 
 	// A pattern may affect the jobs of any group.
-	if saltpeter.IsPattern(text) && p.hasPermissionOnAllGroups("maintenance") {
+	if model.IsPattern(text) && p.hasPermissionOnAllGroups("maintenance") {
 		addIfMatching := func(scope string, names []string) {
 			if n := len(matchingNames(text, names)); n > 0 {
 				add(scope, formatCount(n, scope, scope+"s"))
@@ -123,7 +123,7 @@ func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quic
 		return nil
 	}
 	isOneWord := len(strings.Fields(name)) == 1
-	if !isOneWord || saltpeter.IsPattern(name) {
+	if !isOneWord || model.IsPattern(name) {
 		return nil
 	}
 	hits := p.searchHitsForActions(&api.Names{Machines: []string{name}}, "maintenance")

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 // jobData is the template data of a job's page.
@@ -22,7 +22,7 @@ type jobData struct {
 	Fields        []parameterField    // parameters that a manual run may set
 	Choices       startMachineChoices // sets of machines that the Start form offers
 	Followers     []string            // jobs that wait for this job's success, directly or through others
-	Warnings      []saltpeter.Problem // problems with the job's definition in this node's configuration files
+	Warnings      []model.Problem     // problems with the job's definition in this node's configuration files
 }
 
 func buildJobPage(ctx context.Context, p *page) (string, any, error) {

@@ -3,8 +3,8 @@ package ui
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestPagesShowOpenProblems(t *testing.T) {
@@ -52,8 +52,8 @@ func TestPagesShowOpenProblems(t *testing.T) {
 
 func TestJobPageShowsWhenMarkExpires(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("dump", func(j *saltpeter.JobStatus) {
-		j.Known = &saltpeter.KnownFailure{Actor: "ann", UntilMillis: f.Now().UnixMilli() + 1000}
+	f.AddJob("dump", func(j *model.JobStatus) {
+		j.Known = &model.KnownFailure{Actor: "ann", UntilMillis: f.Now().UnixMilli() + 1000}
 	})
 	f.addRun("dump", f.Now(), "x")
 
@@ -62,12 +62,12 @@ func TestJobPageShowsWhenMarkExpires(t *testing.T) {
 
 func TestNotificationsPageDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	f.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "dba"}} })
-	f.AddJob("dump", func(j *saltpeter.JobStatus) { j.Unsteady = true })
-	update := saltpeter.Event{
-		Type: saltpeter.EventAlertRaised, State: "failed", Job: "dump", Report: &saltpeter.ProblemReport{Update: true},
+	f.Configure(func(s *model.Settings) { s.Channels = []model.Channel{{Name: "dba"}} })
+	f.AddJob("dump", func(j *model.JobStatus) { j.Unsteady = true })
+	update := model.Event{
+		Type: model.EventAlertRaised, State: "failed", Job: "dump", Report: &model.ProblemReport{Update: true},
 	}
-	f.SetAlerts([]saltpeter.JobAlert{{Job: "dump", Alert: saltpeter.Alert{Kind: saltpeter.AlertFailed}}}, update)
+	f.SetAlerts([]model.JobAlert{{Job: "dump", Alert: model.Alert{Kind: model.AlertFailed}}}, update)
 
 	page := assertPageContains(t, newHandler(t, f), "/ui/notifications", ">update<", ">unsteady<")
 

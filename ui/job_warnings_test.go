@@ -3,14 +3,14 @@ package ui
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestJobPageShowsWarningsAboutJob(t *testing.T) {
 	f := newNightlyFleet()
 	f.SetStatus(func(s *summary.NodeStatus) {
-		s.UnmergedProblems = []saltpeter.Problem{
+		s.UnmergedProblems = []model.Problem{
 			{File: "a.yaml", Line: 3, Level: "warning", Path: "dump.retries", Message: "<b>", Source: "hunter2"},
 			{File: "b.yaml", Line: 3, Level: "warning", Path: "dumper.retries", Message: "is not a key"},
 		}

@@ -6,19 +6,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestJobRowsOfferPermittedActions(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddJob("a/b", func(j *saltpeter.JobStatus) { j.Job.Group = "db" })
+	f.AddJob("a/b", func(j *model.JobStatus) { j.Job.Group = "db" })
 	post(newHandler(t, f), "/ui/jobs/poll/pause", url.Values{"for": {"1h"}})
 	page := assertPageContains(t, newHandler(t, f), "/ui/jobs", "/dump#start", "/dump#pause", "/poll#resume")
 	assertOmits(t, page, "/poll#pause", "/dump#resume")
 
-	token := f.createToken(t, saltpeter.RoleOperator, "db")
+	token := f.createToken(t, model.RoleOperator, "db")
 	page = get(t, newHandler(t, f), "/ui/jobs", "Authorization", token).Body.String()
 	assertInOrder(t, page, "/a%2Fb#start", "/a%2Fb#pause")
 	assertOmits(t, page, "/dump#", "/poll#")
@@ -43,7 +43,7 @@ func TestJobsHeadlineCountsKnownFailures(t *testing.T) {
 func newSlowingFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
 	for _, name := range []string{"dump", "index"} {
-		f.AddJob(name, func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "1", "30" })
+		f.AddJob(name, func(s *model.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "1", "30" })
 	}
 	for days := 14; days > 0; days-- {
 		ago := time.Duration(days) * 24 * time.Hour
@@ -71,7 +71,7 @@ func TestMistypedMachineDoesNotMakeJobFail(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addRun("update", f.ago(time.Hour), "on")
 	f.MakePartial(run.Num)
-	f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.EndReason = saltpeter.ReasonNotMatched })
+	f.UpdateTarget(run.Num, 1, func(t *model.Target) { t.EndReason = model.ReasonNotMatched })
 
 	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
 
@@ -107,7 +107,7 @@ func TestJobListIsCompleteOrShort(t *testing.T) {
 		if i == 1000 {
 			job = "vacuum"
 		}
-		f.AddJob(job, func(s *saltpeter.JobStatus) { s.Job.Description = "Rebuilds the search index of one customer" })
+		f.AddJob(job, func(s *model.JobStatus) { s.Job.Description = "Rebuilds the search index of one customer" })
 		for n := 0; n < 20 && i < 400; n++ { // a history for all jobs makes the fake node slow
 			f.addRun(job, f.ago(time.Duration(20-n)*time.Hour), "ox"[n%2:][:1])
 		}

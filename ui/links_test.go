@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSplitLinks(t *testing.T) {
@@ -46,7 +46,7 @@ func TestSplitLinks(t *testing.T) {
 
 func TestDescriptionIsShownAndFound(t *testing.T) {
 	f := newSampleFleet()
-	f.AddJob("payroll", func(j *saltpeter.JobStatus) {
+	f.AddJob("payroll", func(j *model.JobStatus) {
 		j.Job.Description = "Pays <b>salaries</b>\nOwner: Treasury (https://wiki.example/pay?a=1&b=2)."
 	})
 	h := newHandler(t, f)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Open pages stay up to date through server-sent events. Each browser has one stream for all its tabs, with two events:

@@ -12,16 +12,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addRunWithOutputSize adds a finished run on the machine "m", which has printed size bytes.
-func (f *fakeFleet) addRunWithOutputSize(size int) *saltpeter.Run {
+func (f *fakeFleet) addRunWithOutputSize(size int) *model.Run {
 	f.AddJob("j", nil)
 	run := f.AddRun("j", f.Now(), "m")
 	f.AppendOutput(run.Num, 0, bytes.Repeat([]byte("x"), size))
-	f.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	f.FinishTarget(run.Num, 0, model.OK, 0)
 	return run
 }
 
@@ -40,15 +40,15 @@ func TestLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
 func testLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	run := f.addRunWithOutputSize(3*maxOutputChunk - 1)
-	authorization := f.createToken(t, saltpeter.RoleViewer)
-	hash := saltpeter.DigestOf([]byte(strings.TrimPrefix(authorization, "Bearer ")))
+	authorization := f.createToken(t, model.RoleViewer)
+	hash := model.DigestOf([]byte(strings.TrimPrefix(authorization, "Bearer ")))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	query := url.Values{"out": {"1\n" + run.ID + "\nm\n0\n"}}
 	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/live?"+query.Encode(), nil)
 	r.Header.Set("Authorization", authorization)
-	revoke := sync.OnceFunc(func() { must(f.RevokeToken(ctx, saltpeter.Actor{}, hash)) })
+	revoke := sync.OnceFunc(func() { must(f.RevokeToken(ctx, model.Actor{}, hash)) })
 	w := flushHookRecorder{httptest.NewRecorder(), revoke}
 	newHandler(t, f).ServeHTTP(w, r)
 
@@ -60,7 +60,7 @@ func testLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
 func TestLiveStreamExpectsNothingAfterFullLastChunk(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	run := f.addRunWithOutputSize(maxOutputChunk)
-	out := &streamedMachineOutput{stored: must(f.Output(t.Context(), saltpeter.TargetRef{Run: run.Num}))}
+	out := &streamedMachineOutput{stored: must(f.Output(t.Context(), model.TargetRef{Run: run.Num}))}
 	if ok := new(liveStream).bufferOutputChunk(out); !ok || !out.done || out.hasMore {
 		t.Errorf("ok = %t, done = %t, hasMore = %t; want true, true, false", ok, out.done, out.hasMore)
 	}

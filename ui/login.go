@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // loginData is the template data of the sign-in page.
@@ -62,11 +62,11 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	secureURL := u.secureLoginURL(w, r, back)
 	switch {
 	case secureURL != "":
-		err = saltpeter.Errorf(saltpeter.CodeForbidden, "your token has crossed the network unencrypted: replace it")
+		err = model.Errorf(model.CodeForbidden, "your token has crossed the network unencrypted: replace it")
 	case api.IsSecret(token):
 		err = u.apiServer.SignIn(w, r, token)
 	default:
-		err = saltpeter.Errorf(saltpeter.CodeUnauthenticated,
+		err = model.Errorf(model.CodeUnauthenticated,
 			"that is not a token: a token begins with sp_ and has 51 characters")
 	}
 	if err != nil {

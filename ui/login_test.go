@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestPagesTakeTokenOnlyOverPrivateChannel(t *testing.T) {
@@ -29,8 +29,8 @@ func TestPagesTakeTokenOnlyOverPrivateChannel(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			f := newSampleFleet()
-			_, secret, _ := strings.Cut(f.createToken(t, saltpeter.RoleViewer), " ")
-			f.Configure(func(s *saltpeter.Settings) { s.Written = []byte(test.settings) })
+			_, secret, _ := strings.Cut(f.createToken(t, model.RoleViewer), " ")
+			f.Configure(func(s *model.Settings) { s.Written = []byte(test.settings) })
 			h := newHandler(t, f)
 			send := func(method, path, body, header string) *httptest.ResponseRecorder {
 				r := httptest.NewRequest(method, test.site+path, strings.NewReader(body))

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const maxJobsOfMachine = 200
@@ -29,7 +29,7 @@ type machineData struct {
 // buildMachinePage builds a machine's page. For a POST request, it also diagnoses the machine.
 func buildMachinePage(ctx context.Context, p *page, name string) (string, any, error) {
 	machine, err := p.state.Machine(ctx, name, p.Group)
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if model.CodeOf(err) == model.CodeNotFound {
 		title := "No machine in the history is named " + abbreviateCommand(name)
 		listLink := filterLink{Label: "All machines", URL: "/ui/machines"}
 		return buildUnknownNamePage(p, title, name, p.state.MachineNames(ctx), listLink, machineURL)

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
@@ -17,7 +17,7 @@ func TestMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
 func testMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for job, hour := range map[string]string{"late": "23", "early": "12", "elsewhere": "13"} {
-		f.AddJob(job, func(s *saltpeter.JobStatus) {
+		f.AddJob(job, func(s *model.JobStatus) {
 			s.Job.Schedule.Hour = hour
 			s.Job.Targets = []string{"web-*"}
 			if job == "elsewhere" {
@@ -41,10 +41,10 @@ func testMachinePageShowsOnlyItsOwnProblemsAndJobs(t *testing.T) {
 func TestMachinePageMarksPausedJob(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for _, job := range []string{"archive", "backup"} {
-		f.AddJob(job, func(s *saltpeter.JobStatus) {
+		f.AddJob(job, func(s *model.JobStatus) {
 			s.Job.Targets = []string{"web-*"}
 			if job == "backup" {
-				s.Paused = &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: job, Pause: true, FromMillis: 1}
+				s.Paused = &model.Window{Scope: model.ScopeJob, Name: job, Pause: true, FromMillis: 1}
 			}
 		})
 	}
@@ -76,13 +76,13 @@ func TestRunOnSomeMachinesHidesNoOtherJobWithItsTargets(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeFleet{Node: apitest.New()}
 			for job, count := range map[string]int{"archive": tt.numberOfTargets, "backup": 0} {
-				f.AddJob(job, func(s *saltpeter.JobStatus) {
+				f.AddJob(job, func(s *model.JobStatus) {
 					s.Job.TargetType, s.Job.Targets = "grain", []string{"role:db"}
 					s.Job.NumberOfTargets = count
 				})
 			}
 			f.addRun("backup", f.ago(2*time.Hour), "oo")
-			f.addRun("archive", f.ago(time.Hour), "o", func(r *saltpeter.Run) { r.Machines = tt.machines })
+			f.addRun("archive", f.ago(time.Hour), "o", func(r *model.Run) { r.Machines = tt.machines })
 
 			page := assertPageContains(t, newHandler(t, f), machineURL("web-002"))
 

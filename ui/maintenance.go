@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A maintenance window stops jobs from starting. Its scope is "machine", "job", "group" or "all", and its name may be a
@@ -156,7 +156,7 @@ func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail)
 	}
 	if usesScope("job") {
 		const fromFirstJob = ""
-		p.state.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+		p.state.View.Jobs(fromFirstJob, func(j model.JobStatus) bool {
 			known["job"] = append(known["job"], j.Job.Name)
 			return true
 		})
@@ -174,7 +174,7 @@ func (k namesByScope) namesInWindow(w *api.Window) []string {
 	if _, isKnown := slices.BinarySearch(names, w.Name); isKnown {
 		return []string{w.Name}
 	}
-	if !saltpeter.IsPattern(w.Name) {
+	if !model.IsPattern(w.Name) {
 		return nil
 	}
 	return matchingNames(w.Name, names)

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Beginning maintenance takes two steps. First, the user fills in a form, and the page previews which starts the window
@@ -156,7 +156,7 @@ func (p *page) MaintenanceDenyReason(scope string, names ...string) string {
 		group := name
 		if scope == "job" {
 			j, exists := p.state.View.Job(name)
-			if !exists && saltpeter.IsPattern(name) {
+			if !exists && model.IsPattern(name) {
 				return reason + " A pattern may match jobs of other groups."
 			}
 			if !exists {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestParseMaintenancePeriod(t *testing.T) {
@@ -63,24 +63,24 @@ func TestMaintenanceButtonsRespectGroupsOfRole(t *testing.T) {
 	disabledPattern := regexp.MustCompile(`(?s)/begin" disabled .*You may act only on db`)
 	endDisabledPattern := regexp.MustCompile(`(?s)You may act only on db.*"end-0" disabled`)
 	for _, test := range []struct {
-		scope   saltpeter.Scope
+		scope   model.Scope
 		name    string
 		allowed bool
 	}{
-		{saltpeter.ScopeGroup, "db", true},
-		{saltpeter.ScopeJob, "dump", true},
-		{saltpeter.ScopeGroup, "main", false},
-		{saltpeter.ScopeGroup, "db, main", false},
-		{saltpeter.ScopeGroup, "d*", false},
-		{saltpeter.ScopeJob, "poll", false},
-		{saltpeter.ScopeJob, "du*", false},
-		{saltpeter.ScopeMachine, "web-001", false},
-		{saltpeter.ScopeAll, "", false},
+		{model.ScopeGroup, "db", true},
+		{model.ScopeJob, "dump", true},
+		{model.ScopeGroup, "main", false},
+		{model.ScopeGroup, "db, main", false},
+		{model.ScopeGroup, "d*", false},
+		{model.ScopeJob, "poll", false},
+		{model.ScopeJob, "du*", false},
+		{model.ScopeMachine, "web-001", false},
+		{model.ScopeAll, "", false},
 	} {
 		f := newNightlyFleet()
-		f.AddJob("dump", func(j *saltpeter.JobStatus) { j.Job.Group = "db" })
-		f.AddWindow(saltpeter.Window{Scope: test.scope, Name: test.name, FromMillis: f.ago(time.Hour).UnixMilli()})
-		token := f.createToken(t, saltpeter.RoleOperator, "db")
+		f.AddJob("dump", func(j *model.JobStatus) { j.Job.Group = "db" })
+		f.AddWindow(model.Window{Scope: test.scope, Name: test.name, FromMillis: f.ago(time.Hour).UnixMilli()})
+		token := f.createToken(t, model.RoleOperator, "db")
 		path := buildURL("/ui/maintenance", "scope", test.scope.String(), "name", test.name, "for", "2h")
 		page := get(t, newHandler(t, f), path, "Authorization", token).Body.String()
 		assertInOrder(t, page, `popovertarget="end-0"`, "/ui/maintenance/begin")
@@ -91,8 +91,8 @@ func TestMaintenanceButtonsRespectGroupsOfRole(t *testing.T) {
 }
 
 func (f *fakeFleet) addMachineWindow(name string, until time.Time) {
-	f.AddWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeMachine, Name: name, Pattern: saltpeter.IsPattern(name),
+	f.AddWindow(model.Window{
+		Scope: model.ScopeMachine, Name: name, Pattern: model.IsPattern(name),
 		FromMillis: f.ago(time.Hour).UnixMilli(), UntilMillis: until.UnixMilli(),
 	})
 }
@@ -100,7 +100,7 @@ func (f *fakeFleet) addMachineWindow(name string, until time.Time) {
 func TestMaintenancePageCountsKnownMachinesOnce(t *testing.T) {
 	f := newNightlyFleet()
 	f.addRun("dump", f.ago(time.Hour), "ooooo")
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "main", FromMillis: f.ago(time.Hour).UnixMilli()})
+	f.AddWindow(model.Window{Scope: model.ScopeGroup, Name: "main", FromMillis: f.ago(time.Hour).UnixMilli()})
 	f.addMachineWindow("web-*", f.ago(-time.Hour))
 	f.addMachineWindow("web-001", f.ago(-time.Hour))
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/maintenance"), "no known machine")

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // notificationsData is the template data of the Notifications page, which shows channels and recent notifications.
@@ -76,7 +76,7 @@ func notificationsHeadline(channels []api.Channel) string {
 func (p *page) jobsSendingOutputByChannel() map[string][]string {
 	jobs := make(map[string][]string)
 	const afterName = "" // start with the first job
-	p.state.View.Jobs(afterName, func(j saltpeter.JobStatus) bool {
+	p.state.View.Jobs(afterName, func(j model.JobStatus) bool {
 		if p.Group != "" && j.Job.Group != p.Group {
 			return true
 		}

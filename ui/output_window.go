@@ -10,7 +10,7 @@ import (
 	"io"
 
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Output can be large, so a page shows only a window of it. Lines are numbered by counting those that are stored.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newOutputFleet returns a fleet with one run, which has a machine for each output, and the path of that run's page.
@@ -188,6 +188,6 @@ func TestSearchForMachineShowsEndOfItsOutput(t *testing.T) {
 func TestEqualOutputsWithDifferentReasonsAppearApart(t *testing.T) {
 	f := newNightlyFleet()
 	run := f.addRun("dump", f.ago(time.Minute), "xx")
-	f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Text = "did not come back" })
+	f.UpdateTarget(run.Num, 1, func(t *model.Target) { t.Text = "did not come back" })
 	assertPageContains(t, newHandler(t, f), runURL(run.ID)+"/output", "2 different results", "did not come back")
 }

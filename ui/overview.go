@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // overviewData is the template data of the Overview page.
@@ -228,7 +228,7 @@ func (*page) OtherMessages(problem api.Trouble) (messages []jobMessage) {
 func (p *page) FailingMachinesText(j api.FailingJob) string {
 	run := *j.Last.AsStart()
 	stillFailing := j.Machines
-	isFollowUp := run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseCatchUp
+	isFollowUp := run.Cause == model.CauseRerun || run.Cause == model.CauseCatchUp
 	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < stillFailing || run.Killed > 0
 	if stillFailing > 0 && isPartial {
 		// The last run did not finish on all of the job's machines, so its total would be misleading.

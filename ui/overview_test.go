@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // setNodes gives the cluster the nodes n1 to n3, whose states according to gossip are seen.
@@ -68,7 +68,7 @@ func TestPagesShowConfigurationErrors(t *testing.T) {
 	stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
 
 	f.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []saltpeter.Problem{{File: "db.yaml", Level: "error", Message: "unknown key"}}
+		s.Problems = []model.Problem{{File: "db.yaml", Level: "error", Message: "unknown key"}}
 	})
 	h := newHandler(t, f)
 	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases"} {
@@ -85,7 +85,7 @@ func TestOverviewOffersToKillRunningJob(t *testing.T) {
 	f := newSampleFleet()
 	kill := `href="/ui/runs/` + f.addRun("backup_databases", f.ago(time.Minute), "s").ID + `#kill">Kill …`
 	assertPageContains(t, newHandler(t, f), "/ui/", kill)
-	token := f.createToken(t, saltpeter.RoleViewer)
+	token := f.createToken(t, model.RoleViewer)
 	page := get(t, newHandler(t, f), "/ui/", "Authorization", token).Body.String()
 	assertInOrder(t, page, `id="running"`)
 	assertOmits(t, page, kill)

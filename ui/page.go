@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // page is the value that templates receive. It holds the data for the page header and, in Data, the data of the
@@ -137,13 +137,13 @@ func invalidParamError(name, value, want string) error {
 }
 
 // invalidErrorf returns an error for an invalid form or request.
-func invalidErrorf(format string, args ...any) *saltpeter.Error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
+func invalidErrorf(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
 // buildNotFoundPage returns a "not found" error. It is the builder for URLs that match no page.
 func buildNotFoundPage(_ context.Context, p *page) (string, any, error) {
-	err := saltpeter.Errorf(saltpeter.CodeNotFound, "there is no page %s", p.r.URL.Path)
+	err := model.Errorf(model.CodeNotFound, "there is no page %s", p.r.URL.Path)
 	if strings.HasPrefix(p.r.URL.Path, "/ui/jobs/") {
 		err = err.WithHint(
 			"If this job has a slash in its name, a proxy has changed the address. " +

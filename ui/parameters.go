@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A job can have parameters: environment variables that a user may set when starting it manually. Each parameter has a

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The clock of a fakeFleet is set to Monday, 23 November 2026, 07:05 UTC.
@@ -18,7 +18,7 @@ import (
 // addSuccessfulRun adds a run that succeeded on two machines and took the given length of time.
 func (f *fakeFleet) addSuccessfulRun(job string, ago, length time.Duration) {
 	r := f.addRun(job, f.ago(ago), "oo")
-	f.UpdateRun(r.Num, func(r *saltpeter.Run) {
+	f.UpdateRun(r.Num, func(r *model.Run) {
 		r.StartedMillis, r.EndedMillis = f.ago(ago).UnixMilli(), f.ago(ago-length).UnixMilli()
 	})
 }
@@ -26,7 +26,7 @@ func (f *fakeFleet) addSuccessfulRun(job string, ago, length time.Duration) {
 func newNightlyFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
 	for name, at := range map[string][2]string{"dump": {"1", "30"}, "index": {"2", "10"}, "poll": {"*", "*/5"}} {
-		f.AddJob(name, func(s *saltpeter.JobStatus) {
+		f.AddJob(name, func(s *model.JobStatus) {
 			s.Job.Schedule.Hour = at[0]
 			s.Job.Schedule.Min = at[1]
 			s.Job.Targets = []string{"web-*"}
@@ -42,7 +42,7 @@ func newNightlyFleet() *fakeFleet {
 func TestPagesNameFollowersOfPausedJob(t *testing.T) {
 	f := newNightlyFleet()
 	for name, predecessor := range map[string]string{"verify": "dump", "archive": "verify"} {
-		f.AddJob(name, func(s *saltpeter.JobStatus) {
+		f.AddJob(name, func(s *model.JobStatus) {
 			s.Job.Schedule.Year = "2020"
 			s.Job.After = predecessor
 		})
@@ -50,14 +50,14 @@ func TestPagesNameFollowersOfPausedJob(t *testing.T) {
 	h := newHandler(t, f)
 	assertInOrder(t, assertPageContains(t, h, "/ui/jobs/dump"), `id="pause"`, "holds up 2 jobs", "verify and archive")
 	assertOmits(t, assertPageContains(t, h, "/ui/jobs/archive"), "holds up")
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
+	f.AddWindow(model.Window{Scope: model.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
 	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/tonight"), ">archive</a>", "run: dump is paused")
 }
 
 func TestTonightPageShowsPlan(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddWindow(saltpeter.Window{
-		Scope:      saltpeter.ScopeJob,
+	f.AddWindow(model.Window{
+		Scope:      model.ScopeJob,
 		Name:       "index",
 		Planned:    true,
 		FromMillis: f.ago(-30 * time.Hour).UnixMilli(),
@@ -94,8 +94,8 @@ func TestTonightPageShowsPlan(t *testing.T) {
 
 func TestJobListSearchesCommandAndMachine(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddJob("mail", func(s *saltpeter.JobStatus) { s.Job.Group, s.Job.Targets = "office", []string{"mail-*"} })
-	f.AddJob("grain", func(s *saltpeter.JobStatus) { s.Job.TargetType, s.Job.Targets = "grain", []string{"os:Debian"} })
+	f.AddJob("mail", func(s *model.JobStatus) { s.Job.Group, s.Job.Targets = "office", []string{"mail-*"} })
+	f.AddJob("grain", func(s *model.JobStatus) { s.Job.TargetType, s.Job.Targets = "grain", []string{"os:Debian"} })
 	f.addRun("grain", f.ago(time.Hour), "o")
 	h := newHandler(t, f)
 	for query, want := range map[string]string{
@@ -118,9 +118,9 @@ func testTimelineReportsOmittedRuns(t *testing.T) {
 		f.AddJob(fmt.Sprint("j", i), nil)
 		f.addRun(fmt.Sprint("j", i), f.ago(20*time.Hour), "x")
 	}
-	f.AddJob("late", func(s *saltpeter.JobStatus) { s.Skipped, s.Job.Schedule.Hour = 1, "0,23" })
+	f.AddJob("late", func(s *model.JobStatus) { s.Skipped, s.Job.Schedule.Hour = 1, "0,23" })
 	midnight := f.Now().Truncate(24 * time.Hour).Unix()
-	f.AddSkips("late", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: midnight, Last: midnight, Count: 1})
+	f.AddSkips("late", model.Skip{Reason: model.SkipMissed, First: midnight, Last: midnight, Count: 1})
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
 		"The chart leaves out 90 jobs"), "Skipped starts")
@@ -236,7 +236,7 @@ func TestTimelineLinksShowSamePeriodInEveryZone(t *testing.T) {
 func TestTonightExpandsHoursInURL(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for i := range maxUnfoldedStarts + 1 {
-		f.AddJob(fmt.Sprint("j", i), func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = fmt.Sprint(1 + i%2) })
+		f.AddJob(fmt.Sprint("j", i), func(s *model.JobStatus) { s.Job.Schedule.Hour = fmt.Sprint(1 + i%2) })
 	}
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/tonight", `data-hour="2026-11-24T02:00:00Z"`), " open data-hour")
@@ -252,7 +252,7 @@ func TestTonightExpectsRecentDurations(t *testing.T) {
 func TestTimelineShowsKilledRuns(t *testing.T) {
 	f := newNightlyFleet()
 	killed := f.addRun("dump", f.ago(2*time.Hour), "k")
-	f.UpdateRun(killed.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunKilled })
+	f.UpdateRun(killed.Num, func(r *model.Run) { r.State = model.RunKilled })
 	assertPageContains(t, newHandler(t, f), "/ui/timeline", "3 starts succeeded", "1 was killed",
 		`<a href="/ui/runs/`+killed.ID+`" class="killed"`)
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // plannedStartData is the template data of the page for a planned start, which is a manual start of a job at a later
@@ -37,7 +37,7 @@ func buildPlannedStartPage(p *page, id string) (string, any, error) {
 // startNowOrLater starts the requested run now or, if the submitted form specifies a time, plans it for that time. In
 // both cases it returns the ID of the run.
 func startNowOrLater(
-	ctx context.Context, pageReq *server.PageRequest, r *http.Request, req saltpeter.StartRequest,
+	ctx context.Context, pageReq *server.PageRequest, r *http.Request, req model.StartRequest,
 ) (string, error) {
 	// Don't trim the text. Even a space makes the form's button offer to plan the start, so it must not mean now.
 	text := r.PostFormValue("at")

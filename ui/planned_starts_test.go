@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // plannedID is the ID of the start that planDeploy plans for Tuesday 02:00 UTC.
@@ -17,7 +17,7 @@ const plannedID = "deploy_1795485600"
 
 func newManualJobFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("deploy", func(s *saltpeter.JobStatus) {
+	f.AddJob("deploy", func(s *model.JobStatus) {
 		s.Job.Schedule.Year = "2020"
 		s.Job.Parameters = map[string]string{"VERSION": ".*"}
 	})
@@ -39,7 +39,7 @@ func planDeploy(t *testing.T, f *fakeFleet, fields ...string) {
 
 func TestPlannedStartIsShownWithUpcomingStarts(t *testing.T) {
 	f := newManualJobFleet()
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web2"})
+	f.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web2"})
 	planDeploy(t, f, "on", "some", "machines", "web1 web2")
 	h := newHandler(t, f)
 	for _, path := range []string{"/ui/runs/" + plannedID, "/ui/jobs/deploy", "/ui/tonight", "/ui/"} {
@@ -84,7 +84,7 @@ func TestRemovedJobKeepsItsPlannedStartsOnPages(t *testing.T) {
 func TestTonightPredictsPlannedStarts(t *testing.T) {
 	schedule := func(hour, minute string) func(*fakeFleet) {
 		return func(f *fakeFleet) {
-			f.AddJob("deploy", func(s *saltpeter.JobStatus) {
+			f.AddJob("deploy", func(s *model.JobStatus) {
 				s.Job.Schedule.Hour = hour
 				s.Job.Schedule.Min = minute
 				s.Job.Parameters = map[string]string{"VERSION": ".*"}
@@ -94,7 +94,7 @@ func TestTonightPredictsPlannedStarts(t *testing.T) {
 	}
 	window := func(isPause bool) func(*fakeFleet) {
 		return func(f *fakeFleet) {
-			f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", Pause: isPause})
+			f.AddWindow(model.Window{Scope: model.ScopeJob, Name: "deploy", Pause: isPause})
 		}
 	}
 	for _, test := range []struct {
@@ -131,19 +131,19 @@ func TestStartFormRejectsInvalidTime(t *testing.T) {
 
 func TestActivityListsPlanningAndCancelingOfStart(t *testing.T) {
 	f := newManualJobFleet()
-	f.AddEvents(saltpeter.Event{
-		Type: saltpeter.EventStartPlanned, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira",
+	f.AddEvents(model.Event{
+		Type: model.EventStartPlanned, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira",
 	})
 	assertPageContains(t, newHandler(t, f), "/ui/activity?kind=start", "planned a start of")
-	f.AddEvents(saltpeter.Event{
-		Type: saltpeter.EventStartDropped, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira", Name: "tom",
+	f.AddEvents(model.Event{
+		Type: model.EventStartDropped, Millis: f.Now().UnixMilli(), Job: "deploy", Actor: "mira", Name: "tom",
 	})
 	assertPageContains(t, newHandler(t, f), "/ui/activity?kind=kill", "tom", "canceled a planned start of")
 }
 
 func TestPagesShowCatchingUp(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	f.AddJob("update", func(s *model.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
 	var machines []string
 	for i := range 1200 {
 		machines = append(machines, fmt.Sprintf("desk-%04d", i))

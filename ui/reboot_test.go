@@ -3,7 +3,7 @@ package ui
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestPagesShowRebootingMachines(t *testing.T) {
@@ -19,13 +19,13 @@ func TestPagesShowRebootingMachines(t *testing.T) {
 
 func TestStartDialogsWarnOfRebootsInTheChain(t *testing.T) {
 	f := newUpdateJobFleet()
-	f.AddJob("restart", func(s *saltpeter.JobStatus) {
+	f.AddJob("restart", func(s *model.JobStatus) {
 		s.Job.AfterFailure = "update"
-		s.Job.Reboot = &saltpeter.Reboot{Command: "go down"}
+		s.Job.Reboot = &model.Reboot{Command: "go down"}
 	})
 	run := f.AddRebootingRun("update")
-	f.UpdateTarget(run.Num, 2, func(t *saltpeter.Target) { t.State = saltpeter.OK })
-	f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
+	f.UpdateTarget(run.Num, 2, func(t *model.Target) { t.State = model.OK })
+	f.UpdateRun(run.Num, func(r *model.Run) { r.State = model.RunFailed })
 	h := newHandler(t, f)
 
 	for _, path := range []string{"/ui/jobs/update", "/ui/runs/" + run.ID} {

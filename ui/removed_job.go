@@ -3,8 +3,8 @@ package ui
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // removedJobData is the template data for a job that was removed, but still has runs or planned starts.
@@ -19,7 +19,7 @@ type removedJobData struct {
 //
 // findErr is the error from looking up the job. Any error other than "not found" is returned unchanged.
 func buildRemovedJobPage(ctx context.Context, p *page, name string, findErr error) (string, any, error) {
-	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
+	if model.CodeOf(findErr) != model.CodeNotFound {
 		return "", nil, findErr
 	}
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A resource limits how many runs can use something at once, such as a storage server. It has a number of slots, and a
@@ -19,7 +19,7 @@ import (
 // resourcesData is the template data of the Resources page, which lists the runs that hold or wait for resource slots.
 type resourcesData struct {
 	Headline string
-	All      []saltpeter.ResourceUse
+	All      []model.ResourceUse
 }
 
 func buildResourcesPage(_ context.Context, p *page) (string, any, error) {
@@ -86,7 +86,7 @@ func (p *page) WaitMillis(runID string) int64 {
 
 // describeWaitCause says what a run of the job may have waited for, such as "for storage or its previous run". The text
 // is meant to follow "waited 3 min". If the job is nil or has nothing to wait for, the text is "to start".
-func describeWaitCause(job *saltpeter.Job) string {
+func describeWaitCause(job *model.Job) string {
 	if job == nil {
 		return "to start"
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxRolloutRows is the most rows in the chart of a rollout. A run with more machines gets a row for each batch, or
@@ -32,7 +32,7 @@ type rolloutWait struct {
 // machineTurn is the time from a machine's launch until its result.
 type machineTurn struct {
 	machine                               string
-	state                                 saltpeter.TargetState
+	state                                 model.TargetState
 	launched, started, rebootSince, ended api.Time
 }
 
@@ -41,7 +41,7 @@ func compareTurnLengths(a, b machineTurn) int {
 }
 
 // newRolloutChart returns the chart of a run with batches, or nil if no machine has had its turn.
-func (p *page) newRolloutChart(run *saltpeter.Run) *rolloutChart {
+func (p *page) newRolloutChart(run *model.Run) *rolloutChart {
 	turns := p.findTurns(run)
 	if len(turns) == 0 {
 		return nil
@@ -78,10 +78,10 @@ func findLongestWait(run string, turns []machineTurn, limit api.Time) (wait *rol
 }
 
 // findTurns returns the turns that have begun, in their order. Unfinished ones end now.
-func (p *page) findTurns(run *saltpeter.Run) (turns []machineTurn) {
+func (p *page) findTurns(run *model.Run) (turns []machineTurn) {
 	turns = make([]machineTurn, 0, run.Counts.Total())
 	const firstTarget = 0
-	p.state.View.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
+	p.state.View.TargetsOf(run.Num, firstTarget, func(t model.Target) bool {
 		turn := machineTurn{machine: t.Machine, state: t.State, launched: api.Time(t.LaunchedMillis)}
 		turn.ended = max(cmp.Or(api.Time(t.EndedMillis), api.TimeOf(p.now)), turn.launched)
 		turn.started = max(api.Time(t.StartedMillis), turn.launched)

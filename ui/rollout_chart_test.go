@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestRolloutNamesWhatHeldItUp(t *testing.T) {
@@ -19,11 +19,11 @@ func TestRolloutNamesWhatHeldItUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeFleet{Node: apitest.New()}
-			f.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.Batch.Size = 2 })
+			f.AddJob("update", func(s *model.JobStatus) { s.Job.Batch.Size = 2 })
 			began := f.ago(time.Hour)
 			run := f.addRun("update", began, "ooo")
 			for i, turn := range tt.turns {
-				f.UpdateTarget(run.Num, i, func(target *saltpeter.Target) {
+				f.UpdateTarget(run.Num, i, func(target *model.Target) {
 					target.LaunchedMillis = began.UnixMilli() + 1000*turn[0]
 					target.StartedMillis = target.LaunchedMillis
 					target.EndedMillis = began.UnixMilli() + 1000*turn[1]

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newRolloutFleet returns a fleet with the job "update".
@@ -58,7 +58,7 @@ func TestOverviewCountsNotStartedMachinesAfterRerun(t *testing.T) {
 		f := newRolloutFleet()
 		f.addRun("update", f.ago(time.Hour), "xcc")
 		rerun := f.addRun("update", f.ago(time.Minute), test.rerun,
-			func(r *saltpeter.Run) { r.Cause = saltpeter.CauseRerun })
+			func(r *model.Run) { r.Cause = model.CauseRerun })
 		f.MakePartial(rerun.Num)
 		assertPageContains(t, newHandler(t, f), "/ui/", test.want)
 	}
@@ -67,13 +67,13 @@ func TestOverviewCountsNotStartedMachinesAfterRerun(t *testing.T) {
 func TestRerunFromOverviewDoesNotMixParameters(t *testing.T) {
 	for canaryVersion, wantStatus := range map[string]int{"1.4": http.StatusSeeOther, "2.0": http.StatusConflict} {
 		f := &fakeFleet{Node: apitest.New()}
-		f.AddJob("update", func(j *saltpeter.JobStatus) {
+		f.AddJob("update", func(j *model.JobStatus) {
 			j.Job.Parameters = map[string]string{"VERSION": ".*"}
 		})
 		f.addRun("update", f.ago(time.Hour), "ox",
-			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
+			func(r *model.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
 		canary := f.addRun("update", f.ago(time.Minute), "x",
-			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": canaryVersion} })
+			func(r *model.Run) { r.Parameters = map[string]string{"VERSION": canaryVersion} })
 		f.MakePartial(canary.Num)
 		h := newHandler(t, f)
 		want := "<code>VERSION=1.4</code>"
@@ -91,9 +91,9 @@ func TestRunPageWarnsOfNewerRunBeforeRerun(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("update", nil)
 	old := f.addRun("update", f.ago(time.Hour), "xxx",
-		func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
+		func(r *model.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
 	f.addRun("update", f.ago(time.Minute), "oo",
-		func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "2.0"} })
+		func(r *model.Run) { r.Parameters = map[string]string{"VERSION": "2.0"} })
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+old.ID, "The job has since succeeded on 2 of the 3 failed "+
 		"machines, and a newer run on web-001 used other parameters (VERSION=2.0).")
 }
@@ -101,8 +101,8 @@ func TestRunPageWarnsOfNewerRunBeforeRerun(t *testing.T) {
 func TestPagesCountKilledMachines(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addRun("update", f.ago(time.Hour), "oxkk")
-	f.UpdateRun(run.Num, func(r *saltpeter.Run) {
-		r.State = saltpeter.RunKilled
+	f.UpdateRun(run.Num, func(r *model.Run) {
+		r.State = model.RunKilled
 		r.KilledBy = "mira"
 	})
 	h := newHandler(t, f)
@@ -114,7 +114,7 @@ func TestPagesCountKilledMachines(t *testing.T) {
 func TestRunWithOneKilledMachineIsShownAsFailed(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addRun("update", f.ago(time.Hour), "ook")
-	f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
+	f.UpdateRun(run.Num, func(r *model.Run) { r.State = model.RunFailed })
 	assertPageContains(t, newHandler(t, f), "/ui/runs", `"state bad">failed<`, ">on 1 of 3 machines")
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "failed on 1 of 3 machines")
 }
@@ -122,7 +122,7 @@ func TestRunWithOneKilledMachineIsShownAsFailed(t *testing.T) {
 func TestPagesExplainExitCodeOfSignal(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addRun("update", f.ago(time.Hour), "x")
-	f.UpdateTarget(run.Num, 0, func(target *saltpeter.Target) { target.Code = 139 })
+	f.UpdateTarget(run.Num, 0, func(target *model.Target) { target.Code = 139 })
 	for _, path := range []string{"/ui/jobs/update", "/ui/runs/" + run.ID} {
 		assertPageContains(t, newHandler(t, f), path, "exit code 139 (probably SIGSEGV, a crash)")
 	}

@@ -6,10 +6,10 @@ import (
 	"html/template"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // runData is the template data of a run's page.
@@ -27,10 +27,10 @@ type runData struct {
 	Ignored     int           // number of unreachable machines that don't count as failed
 	Unfinished  int           // number of machines without an outcome
 	Started     api.Time
-	WaitMillis  int64          // how long the run waited before its first machine was launched
-	WaitCause   string         // what it may have waited for, such as "for storage"
-	Final       bool           // the run has finished
-	Predecessor *saltpeter.Run // the run whose end started this one, or nil
+	WaitMillis  int64      // how long the run waited before its first machine was launched
+	WaitCause   string     // what it may have waited for, such as "for storage"
+	Final       bool       // the run has finished
+	Predecessor *model.Run // the run whose end started this one, or nil
 	// MachinesToRerun lists the machines that a rerun would include.
 	MachinesToRerun []string
 
@@ -57,7 +57,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 		Started: cmp.Or(detail.Run.Scheduled, detail.Run.Claimed),
 	}
 	parent, hasParent := p.state.View.RunByID(detail.Run.Parent)
-	if hasParent && detail.Run.Cause == saltpeter.CauseAfter {
+	if hasParent && detail.Run.Cause == model.CauseAfter {
 		data.Predecessor = parent
 	}
 	if run, ok := p.state.View.RunByID(detail.Run.ID); ok {
@@ -89,11 +89,11 @@ func (r *runData) AllUnfinishedAreWaiting() bool {
 }
 
 // IsOneOffCommand reports whether the run is a one-off command from spctl exec, which belongs to no job.
-func (r *runData) IsOneOffCommand() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
+func (r *runData) IsOneOffCommand() bool { return r.Detail.Run.Cause == model.CauseExec }
 
 // WasTriggeredByFailure reports whether the failure of another job started this run.
 func (r *runData) WasTriggeredByFailure() bool {
-	return r.Predecessor != nil && r.Predecessor.State != saltpeter.RunOK
+	return r.Predecessor != nil && r.Predecessor.State != model.RunOK
 }
 
 // MachineURL returns the URL of this page with the named machine selected.

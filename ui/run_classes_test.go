@@ -8,21 +8,21 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addEndedRun adds a run that ends in state after a minute. outcomes is as in addRun.
 func (f *fakeFleet) addEndedRun(
-	job string, started time.Time, outcomes string, state saltpeter.RunState, text string,
-) *saltpeter.Run {
+	job string, started time.Time, outcomes string, state model.RunState, text string,
+) *model.Run {
 	r := f.addRun(job, started, outcomes)
-	f.UpdateRun(r.Num, func(r *saltpeter.Run) {
+	f.UpdateRun(r.Num, func(r *model.Run) {
 		r.State = state
 		r.Text = text
 		r.EndedMillis = started.Add(time.Minute).UnixMilli()
-		if state == saltpeter.RunKilled {
+		if state == model.RunKilled {
 			r.KilledBy = "mira"
 		}
 	})
@@ -37,22 +37,22 @@ func TestPagesClassifyRunsAlike(t *testing.T) {
 	failed := want{"3 starts failed", "3 failed", "bad", "below the line: 3 failed", true}
 	for name, test := range map[string]struct {
 		outcomes string
-		state    saltpeter.RunState
+		state    model.RunState
 		cause    string
 		want
 	}{
-		"ok": {"o", saltpeter.RunOK, "tick",
+		"ok": {"o", model.RunOK, "tick",
 			want{"3 starts succeeded", "3 ok", "ok", "3 runs, 0 failed", false}},
-		"failed":        {"x", saltpeter.RunFailed, "tick", failed},
-		"launch failed": {"", saltpeter.RunLaunchFailed, "tick", failed},
-		"no match":      {"", saltpeter.RunNoTargets, "tick", failed},
-		"killed": {"k", saltpeter.RunKilled, "tick",
+		"failed":        {"x", model.RunFailed, "tick", failed},
+		"launch failed": {"", model.RunLaunchFailed, "tick", failed},
+		"no match":      {"", model.RunNoTargets, "tick", failed},
+		"killed": {"k", model.RunKilled, "tick",
 			want{"3 were killed", "3 killed", "killed", ">3 killed<", true}},
-		"maintenance": {"m", saltpeter.RunNoTargets, "tick",
+		"maintenance": {"m", model.RunNoTargets, "tick",
 			want{"3 starts were skipped", "3 did not start", "skip", ">3 skipped<", false}},
-		"all machines busy": {"b", saltpeter.RunNoTargets, "tick",
+		"all machines busy": {"b", model.RunNoTargets, "tick",
 			want{"3 starts were skipped", "3 did not start", "skip", ">3 skipped<", false}},
-		"empty catch-up": {"", saltpeter.RunNoTargets, saltpeter.CauseCatchUp,
+		"empty catch-up": {"", model.RunNoTargets, model.CauseCatchUp,
 			want{"nothing ran", "3 did not start", "skip", "0 runs, 0 failed", false}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,11 +60,11 @@ func TestPagesClassifyRunsAlike(t *testing.T) {
 			f.AddJob("backup", nil)
 			for i := range 3 {
 				r := f.addEndedRun("backup", f.ago(time.Duration(30-5*i)*time.Minute), test.outcomes, test.state, "why")
-				f.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Cause = test.cause })
+				f.UpdateRun(r.Num, func(r *model.Run) { r.Cause = test.cause })
 			}
 			h := newHandler(t, f)
 			timeline := assertPageContains(t, h, "/ui/timeline", test.timeline)
-			if test.state != saltpeter.RunOK {
+			if test.state != model.RunOK {
 				assertPageContains(t, h, "/ui/timeline", "0 starts succeeded")
 				assertOmits(t, timeline, "had no failure")
 			}
@@ -80,7 +80,7 @@ func TestPagesClassifyRunsAlike(t *testing.T) {
 			}
 			assertPageContains(t, h, "/ui/runs?state=unsuccessful", "data-still>"+headline+"<")
 			hasNote := strings.Contains(assertPageContains(t, h, "/ui/runs?state=failed"), "see all unsuccessful runs")
-			if wantNote := test.isUnsuccessful && test.state != saltpeter.RunFailed; hasNote != wantNote {
+			if wantNote := test.isUnsuccessful && test.state != model.RunFailed; hasNote != wantNote {
 				t.Errorf("state=failed has a note: %t, want %t", hasNote, wantNote)
 			}
 		})
@@ -91,7 +91,7 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("backup", nil)
 	for _, hours := range []time.Duration{30, 3, 2} {
-		f.addEndedRun("backup", f.ago(hours*time.Hour), "m", saltpeter.RunNoTargets, "")
+		f.addEndedRun("backup", f.ago(hours*time.Hour), "m", model.RunNoTargets, "")
 	}
 	h := newHandler(t, f)
 	assertInOrder(t, assertPageContains(t, h, "/ui/"), `id="skipped"`, ">backup</a> <small>2 starts,", "Ran nowhere")
@@ -100,7 +100,7 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 	assertPageContains(t, h, "/ui/jobs/backup", `y="76.0" width="16" height="8.0"`)
 
 	for i := range 1501 {
-		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", saltpeter.RunNoTargets, "")
+		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", model.RunNoTargets, "")
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/", "<small>at least 1,500 starts,")
 }
@@ -109,10 +109,10 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 func TestSkippedCountIsLowerBoundWhenLastReadRunFailed(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("backup", nil)
-	f.addEndedRun("backup", f.ago(3*time.Hour), "m", saltpeter.RunNoTargets, "")
-	f.EndRun(f.AddRun("backup", f.ago(2*time.Hour)).Num, saltpeter.RunNoTargets, "no machine matched")
+	f.addEndedRun("backup", f.ago(3*time.Hour), "m", model.RunNoTargets, "")
+	f.EndRun(f.AddRun("backup", f.ago(2*time.Hour)).Num, model.RunNoTargets, "no machine matched")
 	for i := range 1499 {
-		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", saltpeter.RunNoTargets, "")
+		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", model.RunNoTargets, "")
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/", "<small>at least 1,499 starts,")
 }
@@ -128,16 +128,16 @@ func testLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 	}
 	evening, _ := (&page{zone: time.UTC, now: f.Now().UTC()}).lastNight()
 	night := evening.Add(time.Hour)
-	long := f.addEndedRun("long", evening.Add(-time.Hour), "x", saltpeter.RunFailed, "")
-	f.UpdateRun(long.Num, func(r *saltpeter.Run) { r.EndedMillis = night.UnixMilli() })
-	f.addEndedRun("nomatch", night, "", saltpeter.RunNoTargets, "no machine matches dbb-*")
-	f.addEndedRun("nosalt", night, "", saltpeter.RunLaunchFailed, "no connection to the master")
-	f.AppendOutput(f.addEndedRun("stopped", night, "xk", saltpeter.RunKilled, "").Num, 0, []byte("disk full\n"))
-	f.addEndedRun("halted", night, "k", saltpeter.RunKilled, "")
-	f.addEndedRun("blocked", night, "m", saltpeter.RunNoTargets, "under maintenance")
-	first := f.addEndedRun("retried", night, "x", saltpeter.RunFailed, "")
+	long := f.addEndedRun("long", evening.Add(-time.Hour), "x", model.RunFailed, "")
+	f.UpdateRun(long.Num, func(r *model.Run) { r.EndedMillis = night.UnixMilli() })
+	f.addEndedRun("nomatch", night, "", model.RunNoTargets, "no machine matches dbb-*")
+	f.addEndedRun("nosalt", night, "", model.RunLaunchFailed, "no connection to the master")
+	f.AppendOutput(f.addEndedRun("stopped", night, "xk", model.RunKilled, "").Num, 0, []byte("disk full\n"))
+	f.addEndedRun("halted", night, "k", model.RunKilled, "")
+	f.addEndedRun("blocked", night, "m", model.RunNoTargets, "under maintenance")
+	first := f.addEndedRun("retried", night, "x", model.RunFailed, "")
 	retry := f.addRun("retried", night.Add(time.Hour), "o")
-	f.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{First: first.ID, Next: retry.ID} })
+	f.UpdateRun(first.Num, func(r *model.Run) { r.Attempt = &model.Attempt{First: first.ID, Next: retry.ID} })
 	h := newHandler(t, f)
 	link := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(
 		assertPageContains(t, h, "/ui/"))
@@ -151,7 +151,7 @@ func testLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 }
 
 func TestPagesCountSkippedMachines(t *testing.T) {
-	for outcomes, state := range map[string]saltpeter.RunState{"omm": saltpeter.RunOK, "xmm": saltpeter.RunFailed} {
+	for outcomes, state := range map[string]model.RunState{"omm": model.RunOK, "xmm": model.RunFailed} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("rollout", nil)
 		r := f.addEndedRun("rollout", f.ago(time.Hour), outcomes, state, "")
@@ -166,8 +166,8 @@ func TestPagesCountSkippedMachines(t *testing.T) {
 func TestDroppedRunsAreListedWithTheirOwnText(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("backup", nil)
-	f.addEndedRun("backup", f.ago(2*time.Hour), "m", saltpeter.RunNoTargets, "paused by mira")
-	f.addEndedRun("backup", f.ago(time.Hour), "m", saltpeter.RunNoTargets, "the job was removed")
+	f.addEndedRun("backup", f.ago(2*time.Hour), "m", model.RunNoTargets, "paused by mira")
+	f.addEndedRun("backup", f.ago(time.Hour), "m", model.RunNoTargets, "the job was removed")
 	h := newHandler(t, f)
 	for _, path := range []string{"/ui/", "/ui/timeline"} {
 		body := assertPageContains(t, h, path, "nowhere: paused by mira", "nowhere: the job was removed")
@@ -178,8 +178,8 @@ func TestDroppedRunsAreListedWithTheirOwnText(t *testing.T) {
 
 func TestJobThatPicksOneMachineHasOthers(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("backup", func(s *saltpeter.JobStatus) { s.Job.NumberOfTargets = 1 })
-	f.addEndedRun("backup", f.ago(time.Hour), "x", saltpeter.RunFailed, "")
+	f.AddJob("backup", func(s *model.JobStatus) { s.Job.NumberOfTargets = 1 })
+	f.addEndedRun("backup", f.ago(time.Hour), "x", model.RunFailed, "")
 	h := newHandler(t, f)
 	for _, path := range []string{"/ui/", "/ui/jobs/backup"} {
 		assertOmits(t, assertPageContains(t, h, path, "on 1 machine"), "only machine")
@@ -203,6 +203,6 @@ func TestTimeRangeHasOnePrecision(t *testing.T) {
 func TestHeadlineOfRetryThatInheritedItsFailure(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("backup", nil)
-	r := f.addEndedRun("backup", f.ago(time.Hour), "o", saltpeter.RunFailed, "1 of 2 machines ok, after a retry")
+	r := f.addEndedRun("backup", f.ago(time.Hour), "o", model.RunFailed, "1 of 2 machines ok, after a retry")
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "a machine that failed earlier was not retried")
 }

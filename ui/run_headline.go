@@ -1,9 +1,9 @@
 package ui
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // headline summarizes the run in one sentence, such as "backup failed on db07".
@@ -22,7 +22,7 @@ func (r *runData) headline() string {
 func (r *runData) describeState() string {
 	run := &r.Detail.Run
 	hasMachines := run.Counts["total"] > 0
-	wasCanceled := run.EndReason == saltpeter.ReasonCanceled.String()
+	wasCanceled := run.EndReason == model.ReasonCanceled.String()
 	switch {
 	// The run ended without running its command anywhere.
 	case run.State == "no-targets" && (hasMachines || wasCanceled):
@@ -142,28 +142,28 @@ type headlineMachineNames struct {
 }
 
 // findHeadlineMachineNames picks the machines to name as examples in the run's headline. It ignores the page's filters.
-func findHeadlineMachineNames(v summary.View, r *saltpeter.Run) (examples headlineMachineNames) {
-	v.Outcomes(r.Num, func(target uint32, machine string, state saltpeter.TargetState) bool {
+func findHeadlineMachineNames(v summary.View, r *model.Run) (examples headlineMachineNames) {
+	v.Outcomes(r.Num, func(target uint32, machine string, state model.TargetState) bool {
 		if target == 0 {
 			examples.first = machine
 		}
-		if r.CountsAsFailure(state) && state != saltpeter.NotStarted {
+		if r.CountsAsFailure(state) && state != model.NotStarted {
 			examples.failed = machine
 		}
 		return true
 	})
 
-	isStoppedRollout := r.EndReason == saltpeter.ReasonRolloutStopped
-	if r.Counts[saltpeter.NotStarted] == 0 && !isStoppedRollout {
+	isStoppedRollout := r.EndReason == model.ReasonRolloutStopped
+	if r.Counts[model.NotStarted] == 0 && !isStoppedRollout {
 		return examples
 	}
 	// Only the details of a machine say why it was not started. They are slower to read than the outcomes.
 	const firstTarget = 0
-	v.TargetsOf(r.Num, firstTarget, func(t saltpeter.Target) bool {
+	v.TargetsOf(r.Num, firstTarget, func(t model.Target) bool {
 		if failure.WasCanceledBeforeStart(&t) {
 			examples.canceledCount++
 		}
-		if isStoppedRollout && (failure.WasCanceledBeforeStart(&t) || t.EndReason == saltpeter.ReasonRolloutStopped) {
+		if isStoppedRollout && (failure.WasCanceledBeforeStart(&t) || t.EndReason == model.ReasonRolloutStopped) {
 			examples.stoppedCount++
 		}
 		return true

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // A run's page has a panel that shows one selected machine and its output. The panel shows a window of it: the end, or
@@ -63,7 +63,7 @@ func (p *page) selectMachine(ctx context.Context, data *runData, runID, requeste
 	}
 	panel, err := p.buildMachinePanel(ctx, runID, name)
 	if err != nil {
-		if requested == "" && saltpeter.CodeOf(err) != saltpeter.CodeTooMany && ctx.Err() == nil {
+		if requested == "" && model.CodeOf(err) != model.CodeTooMany && ctx.Err() == nil {
 			return nil // the user asked for no machine, so show the page without one
 		}
 		return err

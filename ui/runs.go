@@ -5,10 +5,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // The Runs page searches the run history, from newest to oldest. It has two views: "list" shows the matching runs, and
@@ -82,7 +82,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 
 	// An invalid search still shows the form, so that the user can correct it.
 	switch {
-	case saltpeter.CodeOf(err) == saltpeter.CodeInvalid:
+	case model.CodeOf(err) == model.CodeInvalid:
 		problem := api.NewProblem(err)
 		data.Problem = describeProblem(problem)
 		data.Headline = "This search is not valid"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/grep"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file handles the search form of the Runs page. The form's values are in the URL's query, such as

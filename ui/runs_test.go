@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertOmits checks that page contains none of the texts.
@@ -26,7 +26,7 @@ func assertOmits(t *testing.T, page string, texts ...string) {
 }
 
 // addRunWithOutput is like addRun, and also stores one output for each machine.
-func (f *fakeFleet) addRunWithOutput(job string, ago time.Duration, outcomes string, outputs ...string) *saltpeter.Run {
+func (f *fakeFleet) addRunWithOutput(job string, ago time.Duration, outcomes string, outputs ...string) *model.Run {
 	r := f.addRun(job, f.ago(ago), outcomes)
 	for i, text := range outputs {
 		f.AppendOutput(r.Num, i, []byte(text))
@@ -36,8 +36,8 @@ func (f *fakeFleet) addRunWithOutput(job string, ago time.Duration, outcomes str
 
 func newBackupFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("backup", func(j *saltpeter.JobStatus) { j.Job.Command = "pg_dump all" })
-	f.AddJob("sync", func(j *saltpeter.JobStatus) { j.Job.Group = "web" })
+	f.AddJob("backup", func(j *model.JobStatus) { j.Job.Command = "pg_dump all" })
+	f.AddJob("sync", func(j *model.JobStatus) { j.Job.Group = "web" })
 	return f
 }
 
@@ -64,9 +64,9 @@ func testRunListSearchesAndGroupsOutput(t *testing.T) {
 	f.addRunWithOutput("backup", 72*time.Hour, "xo", "Timeout waiting for lock 17\n", "fine\n")
 	f.addRunWithOutput("backup", 2*time.Hour, "ox", "fine\n", "Timeout waiting for lock 4711\n")
 	f.UpdateRun(f.addRunWithOutput("sync", time.Hour, "x", "<img> i/o timeout\n").Num,
-		func(r *saltpeter.Run) { r.Group = "web" })
-	f.addRun("sync", f.ago(time.Minute), "s", func(r *saltpeter.Run) {
-		r.Cause, r.Actor = saltpeter.CauseManual, "mira"
+		func(r *model.Run) { r.Group = "web" })
+	f.addRun("sync", f.ago(time.Minute), "s", func(r *model.Run) {
+		r.Cause, r.Actor = model.CauseManual, "mira"
 	})
 	h := newHandler(t, f)
 	page := assertPageContains(t, h, "/ui/runs?q=timeout&long=1", "data-still>3 runs printed “timeout”",
@@ -101,7 +101,7 @@ func testRunListSearchesAndGroupsOutput(t *testing.T) {
 			t.Errorf("%s: status = %d, want 400", query, w.Code)
 		}
 	}
-	assertOmits(t, get(t, h, "/ui/runs", "Authorization", f.createToken(t, saltpeter.RoleViewer)).Body.String(), "Kill")
+	assertOmits(t, get(t, h, "/ui/runs", "Authorization", f.createToken(t, model.RoleViewer)).Body.String(), "Kill")
 }
 
 func TestRunListNormalizesSearchURL(t *testing.T) {
@@ -118,8 +118,8 @@ func testPaginationListsEachRunOnce(t *testing.T) {
 	f := newBackupFleet()
 	const n = 230
 	for i := range n {
-		r := f.addRun("backup", f.ago(time.Duration(n-i)*time.Minute), "k", func(r *saltpeter.Run) {
-			r.Cause = saltpeter.CauseManual
+		r := f.addRun("backup", f.ago(time.Duration(n-i)*time.Minute), "k", func(r *model.Run) {
+			r.Cause = model.CauseManual
 			r.Actor = "mira"
 			r.KilledBy = "ben"
 			r.KilledMillis = r.ClaimedMillis + int64(i%3)*60_000
@@ -148,20 +148,20 @@ func testPaginationListsEachRunOnce(t *testing.T) {
 func TestActivityPageListsUserActions(t *testing.T) {
 	f := newBackupFleet()
 	millisAgo := func(ago time.Duration) int64 { return f.ago(ago).UnixMilli() }
-	f.addRun("sync", f.ago(9*time.Hour), "k", func(r *saltpeter.Run) {
+	f.addRun("sync", f.ago(9*time.Hour), "k", func(r *model.Run) {
 		r.KilledBy, r.KilledMillis = "ben", millisAgo(time.Minute)
 	})
-	f.addRun("sync", f.ago(8*time.Hour), "k", func(r *saltpeter.Run) {
-		r.KilledBy, r.KilledMillis = saltpeter.KilledByNextStart+"x", millisAgo(time.Hour)
-		r.EndReason = saltpeter.ReasonReplaced
+	f.addRun("sync", f.ago(8*time.Hour), "k", func(r *model.Run) {
+		r.KilledBy, r.KilledMillis = model.KilledByNextStart+"x", millisAgo(time.Hour)
+		r.EndReason = model.ReasonReplaced
 	})
-	f.addRun("backup", f.ago(7*time.Hour), "o", func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseManual
+	f.addRun("backup", f.ago(7*time.Hour), "o", func(r *model.Run) {
+		r.Cause = model.CauseManual
 		r.Actor = "mira"
 		r.Note = "<ticket>"
 	})
-	f.AddWindow(saltpeter.Window{
-		Scope:       saltpeter.ScopeJob,
+	f.AddWindow(model.Window{
+		Scope:       model.ScopeJob,
 		Name:        "backup",
 		Pause:       true,
 		FromMillis:  millisAgo(2 * time.Hour),
@@ -169,32 +169,32 @@ func TestActivityPageListsUserActions(t *testing.T) {
 		Actor:       "ada",
 	})
 	f.AddEvents(
-		saltpeter.Event{
+		model.Event{
 			Millis: millisAgo(99 * time.Hour),
-			Type:   saltpeter.EventWindowSet,
+			Type:   model.EventWindowSet,
 			Actor:  "ada",
 			Text:   `maintenance of machine "db \"1\"" by ada (new (larger) disk)`,
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis: millisAgo(99 * time.Hour),
-			Type:   saltpeter.EventWindowSet,
+			Type:   model.EventWindowSet,
 			Actor:  "ada",
 			Text:   `maintenance of machine "db2" by ada (new (larger) disk)`,
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis: millisAgo(98 * time.Hour),
-			Type:   saltpeter.EventWindowLifted,
+			Type:   model.EventWindowLifted,
 			Actor:  "eve",
 			Text:   `maintenance of all by eve`,
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis: millisAgo(2 * time.Hour),
-			Type:   saltpeter.EventWindowSet,
+			Type:   model.EventWindowSet,
 			Actor:  "ada",
 			Text:   `pause of job "backup" by ada`,
 		},
 	)
-	viewer, admin := f.createToken(t, saltpeter.RoleViewer), f.createToken(t, saltpeter.RoleAdmin)
+	viewer, admin := f.createToken(t, model.RoleViewer), f.createToken(t, model.RoleAdmin)
 	h := newHandler(t, f)
 	tableText := func(query, token string) string {
 		_, table, _ := strings.Cut(get(t, h, "/ui/activity?"+query, "Authorization", token).Body.String(), "<tbody>")
@@ -249,7 +249,7 @@ func TestGoToPageRanksBestMatchFirst(t *testing.T) {
 	} {
 		assertPageContains(t, h, "/ui/goto?q="+url.QueryEscape(query), `id="hits"><a href="`+wantURL+`"`)
 	}
-	assertOmits(t, get(t, h, "/ui/goto?q=back", "Authorization", f.createToken(t, saltpeter.RoleViewer)).Body.String(),
+	assertOmits(t, get(t, h, "/ui/goto?q=back", "Authorization", f.createToken(t, model.RoleViewer)).Body.String(),
 		"#kill", "#start", "#pause")
 }
 
@@ -311,7 +311,7 @@ func testRerunOnMachinesWithSameMessage(t *testing.T) {
 
 func TestRunPageReportsDroppedOutput(t *testing.T) {
 	f := newBackupFleet()
-	r := f.addRun("backup", f.ago(time.Hour), "xxxxxk", func(r *saltpeter.Run) { r.OutputDropped = true })
+	r := f.addRun("backup", f.ago(time.Hour), "xxxxxk", func(r *model.Run) { r.OutputDropped = true })
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "output was deleted to make room"),
 		"No output", "ended the same way", "Raw")
 }
@@ -359,12 +359,12 @@ func TestFailedRunsShowSuccessfulRetry(t *testing.T) {
 	for outcome, succeeded := range map[string]bool{"o": true, "x": false, "s": false} {
 		f := newNightlyFleet()
 		first := f.addFailedRun("dump", time.Hour, "x", "timed out")
-		retry := f.addRun("dump", f.ago(time.Minute), outcome, func(r *saltpeter.Run) {
-			r.Cause = saltpeter.CauseRetry
+		retry := f.addRun("dump", f.ago(time.Minute), outcome, func(r *model.Run) {
+			r.Cause = model.CauseRetry
 			r.Parent = first.ID
-			r.Attempt = &saltpeter.Attempt{Number: 1, First: first.ID}
+			r.Attempt = &model.Attempt{Number: 1, First: first.ID}
 		})
-		f.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{Next: retry.ID} })
+		f.UpdateRun(first.Num, func(r *model.Run) { r.Attempt = &model.Attempt{Next: retry.ID} })
 		for path, want := range map[string]string{
 			"/ui/runs?state=failed":               retry.ID + `">retry succeeded`,
 			"/ui/runs?state=failed&view=messages": `"state ok">retry succeeded`,
@@ -378,12 +378,12 @@ func TestFailedRunsShowSuccessfulRetry(t *testing.T) {
 
 func TestDurationsExcludeWait(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddJob("copy", func(j *saltpeter.JobStatus) { j.Job.Uses = []string{"storage"} })
-	var run *saltpeter.Run
+	f.AddJob("copy", func(j *model.JobStatus) { j.Job.Uses = []string{"storage"} })
+	var run *model.Run
 	for hours := 4; hours > 1; hours-- {
 		due := f.ago(time.Duration(hours) * time.Hour)
 		run = f.addRun("copy", due, "o")
-		f.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		f.UpdateRun(run.Num, func(r *model.Run) {
 			r.ClaimedMillis = due.UnixMilli()
 			r.StartedMillis = due.Add(20 * time.Minute).UnixMilli()
 			r.EndedMillis = due.Add(25 * time.Minute).UnixMilli()

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var tagPattern = regexp.MustCompile(`(?s)<svg.*?</svg>|<head>.*?</head>|<[^>]*>`)
@@ -43,7 +43,7 @@ func testJobPageStatesFailureOnce(t *testing.T) {
 
 func TestJobPageStatesSuccessAndTriggersOnce(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddJob("load", func(j *saltpeter.JobStatus) { j.Job.After, j.Job.AfterFailure = "dump", "index" })
+	f.AddJob("load", func(j *model.JobStatus) { j.Job.After, j.Job.AfterFailure = "dump", "index" })
 	f.addRun("load", f.ago(time.Hour), "o")
 
 	page := assertPageContains(t, newHandler(t, f), "/ui/jobs/load")
@@ -54,13 +54,13 @@ func TestJobPageStatesSuccessAndTriggersOnce(t *testing.T) {
 
 func TestRunPageShowsCommandAndUserOfThatRun(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddJob("load", func(j *saltpeter.JobStatus) { j.Job.Command = "load --new" })
-	var earlier saltpeter.Digest
-	f.AddJob("earlier", func(j *saltpeter.JobStatus) { // the fake keeps only the definitions of current jobs
+	f.AddJob("load", func(j *model.JobStatus) { j.Job.Command = "load --new" })
+	var earlier model.Digest
+	f.AddJob("earlier", func(j *model.JobStatus) { // the fake keeps only the definitions of current jobs
 		j.Job.Command, j.Job.User = "load --old", "postgres"
 		earlier = j.Digest
 	})
-	run := f.addRun("load", f.ago(time.Hour), "o", func(r *saltpeter.Run) { r.Digest = earlier })
+	run := f.addRun("load", f.ago(time.Hour), "o", func(r *model.Run) { r.Digest = earlier })
 
 	page := assertPageContains(t, newHandler(t, f), runURL(run.ID))
 
@@ -110,7 +110,7 @@ func TestOverviewNamesDownNodeOnce(t *testing.T) {
 func TestHeadlinesAgreeWithWarnings(t *testing.T) {
 	overload := func(f *fakeFleet) { f.SetStatus(func(s *summary.NodeStatus) { s.Overload = "x" }) }
 	breakFiles := func(f *fakeFleet) {
-		f.SetStatus(func(s *summary.NodeStatus) { s.Problems = []saltpeter.Problem{{Level: "error"}} })
+		f.SetStatus(func(s *summary.NodeStatus) { s.Problems = []model.Problem{{Level: "error"}} })
 	}
 	loseNode := func(f *fakeFleet) { f.setNodes("n1", [3]string{"alive", "alive", "gone"}) }
 	failMachine := func(f *fakeFleet) { f.addRun("dump", f.ago(time.Second), "xs") }

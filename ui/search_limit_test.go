@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // endlessFleet has outputs without an end, which take a millisecond for each read.
@@ -21,7 +21,7 @@ type endlessFleet struct {
 	*fakeFleet
 }
 
-func (f *endlessFleet) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (f *endlessFleet) Output(ctx context.Context, ref model.TargetRef) (summary.Output, error) {
 	output, err := f.fakeFleet.Output(ctx, ref)
 	return endlessOutput{output}, err
 }

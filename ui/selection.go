@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // On the Overview page, a user can select several failing jobs, and either rerun them all or mark their failures as
@@ -187,5 +187,5 @@ func forEachSelectedJob(r *http.Request, pastVerb string, action func(job string
 	succeeded := len(names) - len(reasons)
 	total := formatCount(len(names), "job", "jobs")
 	failures := joinNames(reasons, len(reasons), maxReasons)
-	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s", pastVerb, succeeded, total, failures)
+	return model.Errorf(lastProblem.Code, "%s %d of %s, but not %s", pastVerb, succeeded, total, failures)
 }

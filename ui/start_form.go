@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // startMachineChoices describes two sets of machines that the Start form offers: all of the job's machines, and those
@@ -48,7 +48,7 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 		return choices
 	}
 	choices.FailedMachines = summary.FailedMachinesOfRun(p.state.View, r)
-	choices.HasNotStarted = r.Counts[saltpeter.NotStarted] > 0
+	choices.HasNotStarted = r.Counts[model.NotStarted] > 0
 	if len(choices.FailedMachines) > 0 {
 		choices.FailedRun = runID
 		choices.Rerun = p.state.CheckRerun(r)

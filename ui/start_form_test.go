@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func withMachines(machines ...string) func(*saltpeter.Run) {
-	return func(r *saltpeter.Run) { r.Machines = machines }
+func withMachines(machines ...string) func(*model.Run) {
+	return func(r *model.Run) { r.Machines = machines }
 }
 
 func TestStartFormRejectsNamesWithAnotherChoice(t *testing.T) {

@@ -1,10 +1,10 @@
 package ui
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // isUnsuccessful reports whether a machine in the named state has ended without success.
 func isUnsuccessful(state string) bool {
-	parsed, ok := saltpeter.ParseTargetState(state)
+	parsed, ok := model.ParseTargetState(state)
 	return ok && parsed.IsUnsuccessful()
 }
 

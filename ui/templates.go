@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // templateFS holds the template files. They use trim markers ("{{-" and "-}}") to wrap long lines without adding

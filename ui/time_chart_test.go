@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertBar checks where the first bar with a link to path begins and ends, in percent of the chart.
@@ -31,12 +31,12 @@ func assertBar(t *testing.T, page, path string, from, to float64) {
 func TestTimelineDrawsEachRunToScale(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	midnight := time.Date(2026, 11, 22, 0, 0, 0, 0, time.UTC)
-	var runs []*saltpeter.Run
+	var runs []*model.Run
 	for i, outcome := range "ooooooooooox" {
 		job, start := fmt.Sprint("job", i), midnight.Add(time.Duration(i)*time.Hour)
 		f.AddJob(job, nil)
 		runs = append(runs, f.addRun(job, start, string(outcome)))
-		f.UpdateRun(runs[i].Num, func(r *saltpeter.Run) { r.EndedMillis = start.Add(6 * time.Hour).UnixMilli() })
+		f.UpdateRun(runs[i].Num, func(r *model.Run) { r.EndedMillis = start.Add(6 * time.Hour).UnixMilli() })
 	}
 	page := assertPageContains(t, newHandler(t, f), "/ui/timeline?date=2026-11-22")
 	_, chart, _ := strings.Cut(page, `id="lanes"`)
@@ -47,8 +47,8 @@ func TestTimelineDrawsEachRunToScale(t *testing.T) {
 }
 
 // addRollout adds a run whose batches take a minute each. Only the machine with the index slow takes three.
-func addRollout(f *fakeFleet, machines, batch, slow int) *saltpeter.Run {
-	f.AddJob("roll", func(s *saltpeter.JobStatus) { s.Job.Batch.Size = batch })
+func addRollout(f *fakeFleet, machines, batch, slow int) *model.Run {
+	f.AddJob("roll", func(s *model.JobStatus) { s.Job.Batch.Size = batch })
 	start := f.ago(20 * time.Hour)
 	run := f.addRun("roll", start, strings.Repeat("o", machines))
 	for i := range machines {
@@ -58,7 +58,7 @@ func addRollout(f *fakeFleet, machines, batch, slow int) *saltpeter.Run {
 		} else if i/batch > slow/batch {
 			minute += 2
 		}
-		f.UpdateTarget(run.Num, i, func(t *saltpeter.Target) {
+		f.UpdateTarget(run.Num, i, func(t *model.Target) {
 			t.LaunchedMillis = start.Add(time.Duration(minute) * time.Minute).UnixMilli()
 			t.StartedMillis = t.LaunchedMillis
 			t.EndedMillis = t.LaunchedMillis + int64(length)*time.Minute.Milliseconds()
@@ -90,7 +90,7 @@ func TestHeadlineOfRolloutThatMaintenanceStopped(t *testing.T) {
 	} {
 		f := newNightlyFleet()
 		run := f.addRun("dump", f.ago(time.Minute), outcomes)
-		f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.EndReason = saltpeter.ReasonRolloutStopped })
+		f.UpdateRun(run.Num, func(r *model.Run) { r.EndReason = model.ReasonRolloutStopped })
 		assertPageContains(t, newHandler(t, f), runURL(run.ID), want)
 	}
 }
@@ -105,7 +105,7 @@ func testSkippedJobsLeaveRoomForFailingOnes(t *testing.T) {
 	f.addRun("backup", f.ago(5*time.Hour), "x")
 	for i := range 130 {
 		f.AddJob(fmt.Sprint("job", i), nil)
-		f.addEndedRun(fmt.Sprint("job", i), f.ago(time.Hour), "m", saltpeter.RunNoTargets, "")
+		f.addEndedRun(fmt.Sprint("job", i), f.ago(time.Hour), "m", model.RunNoTargets, "")
 	}
 	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/timeline"), `id="lanes"`, ">backup</a>", ">job0</a>")
 }
@@ -119,7 +119,7 @@ func testPagesWithChartsStayUnder500KB(t *testing.T) {
 		f := &fakeFleet{Node: apitest.New()}
 		for i := range count {
 			job := fmt.Sprintf("rebuild-the-search-index-%04d", i)
-			f.AddJob(job, func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "*/3" })
+			f.AddJob(job, func(s *model.JobStatus) { s.Job.Schedule.Hour = "*/3" })
 			for n := range 2000 / count {
 				f.addRun(job, f.ago(time.Duration(n+1)*time.Hour), "ox"[(n+i)%2:][:1])
 			}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model/zones"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file parses the times and periods that users enter in forms and URLs. Pages accept the same formats as spctl,

@@ -15,15 +15,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 // addFailedRun adds a run whose failed machines print line. A # in line is replaced with the machine's number.
-func (f *fakeFleet) addFailedRun(job string, ago time.Duration, outcomes, line string) *saltpeter.Run {
+func (f *fakeFleet) addFailedRun(job string, ago time.Duration, outcomes, line string) *model.Run {
 	r := f.addRun(job, f.ago(ago), outcomes)
 	for i, c := range outcomes {
 		if c == 'x' {
@@ -119,9 +119,9 @@ func TestOverviewClassifiesFrequentFailures(t *testing.T) {
 func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
 	for fixed, want := range map[string]string{"o": "<h1>No new failures", "oo": "<h1>1 new problem</h1>"} {
 		f := &fakeFleet{Node: apitest.New()}
-		f.AddJob("load", func(j *saltpeter.JobStatus) { j.Failures = 1 })
+		f.AddJob("load", func(j *model.JobStatus) { j.Failures = 1 })
 		f.addRun("load", f.ago(50*time.Hour), "xxo")
-		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) {
+		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *model.Run) {
 			r.Machines = []string{"web-001", "web-002"}[:len(fixed)]
 		})
 		f.addRun("load", f.ago(2*time.Hour), "xxo")
@@ -136,7 +136,7 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	repair := f.AddRun("update", f.ago(time.Hour), "web-001", "web-003", "web-005")
 	f.MakePartial(repair.Num)
 	for i := range 3 {
-		f.FinishTarget(repair.Num, i, saltpeter.OK, 0)
+		f.FinishTarget(repair.Num, i, model.OK, 0)
 	}
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines",
@@ -162,7 +162,7 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/"), "<h1>2 new problems", "3 older failures",
 		"2 known", "mirror &lt;moves&gt;")
 
-	viewer := f.createToken(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, model.RoleViewer)
 	page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String()
 	if !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") ||
 		strings.Contains(page, "checkbox") {
@@ -172,11 +172,11 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 
 func TestOverviewMergesRepeatedSkips(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("slow", func(j *saltpeter.JobStatus) { j.Skipped = 150 })
+	f.AddJob("slow", func(j *model.JobStatus) { j.Skipped = 150 })
 	for i := range 150 {
 		at := f.ago(time.Duration(150-i) * time.Minute).Unix()
-		f.AddSkips("slow", saltpeter.Skip{
-			Reason: []saltpeter.SkipReason{saltpeter.SkipOverlap, saltpeter.SkipMissed}[i%2],
+		f.AddSkips("slow", model.Skip{
+			Reason: []model.SkipReason{model.SkipOverlap, model.SkipMissed}[i%2],
 			First:  at,
 			Last:   at,
 			Count:  1,
@@ -204,7 +204,7 @@ func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("chronic", nil)
 	f.AddJob("load", nil)
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-001"})
+	f.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web-001"})
 	for i := range 25 {
 		f.addRun("chronic", f.ago(time.Duration(30-i)*time.Hour), "xxxo")
 	}
@@ -218,7 +218,7 @@ func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
 	assertPageContains(t, h, "/ui/machines?group=other", "No run in group other has failed")
 
 	f.UpdateTarget(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1,
-		func(m *saltpeter.Target) { m.State = saltpeter.Lost })
+		func(m *model.Target) { m.State = model.Lost })
 	assertPageContains(t, newHandler(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>",
 		`No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
 }
@@ -230,7 +230,7 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 func testGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	const group = `b&ü "ro#`
 	f := newSampleFleet()
-	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
+	f.AddJob("print", func(j *model.JobStatus) { j.Job.Group = group })
 	f.addFailedRun("print", time.Hour, "x", `<a href="/ui/jobs">`)
 	h := newHandler(t, f)
 	links := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`)
@@ -291,12 +291,12 @@ func testPagesFollowFailuresAcrossRuns(t *testing.T) {
 	f := newRolloutFleet()
 	first := f.addFailedRun("update", time.Hour, "xxo", "disk # is full")
 	rerun := f.addRun("update", f.ago(30*time.Minute), "o")
-	f.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"web-001"} })
+	f.UpdateRun(rerun.Num, func(r *model.Run) { r.Machines = []string{"web-001"} })
 	failOnThird := func() {
 		r := f.AddRun("update", f.ago(time.Minute), "web-003")
 		f.MakePartial(r.Num)
 		f.AppendOutput(r.Num, 0, []byte("no such package\n"))
-		f.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+		f.FinishTarget(r.Num, 0, model.Failed, 1)
 	}
 	failOnThird()
 	h := newHandler(t, f)
@@ -313,12 +313,12 @@ func testPagesFollowFailuresAcrossRuns(t *testing.T) {
 func TestPagesShowPendingRetry(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for job, hour := range map[string]string{"daily": "3", "hourly": "*"} {
-		f.AddJob(job, func(j *saltpeter.JobStatus) {
+		f.AddJob(job, func(j *model.JobStatus) {
 			j.Job.Schedule.Hour = hour
 			j.Job.Group = job
 		})
-		f.UpdateRun(f.addRun(job, f.ago(time.Minute), "xx").Num, func(r *saltpeter.Run) {
-			r.Attempt = &saltpeter.Attempt{RetryMillis: f.Now().Add(2 * time.Hour).UnixMilli()}
+		f.UpdateRun(f.addRun(job, f.ago(time.Minute), "xx").Num, func(r *model.Run) {
+			r.Attempt = &model.Attempt{RetryMillis: f.Now().Add(2 * time.Hour).UnixMilli()}
 		})
 	}
 	h := newHandler(t, f)

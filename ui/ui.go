@@ -16,9 +16,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // UI serves the web pages of one node.
@@ -26,7 +26,7 @@ type UI struct {
 	apiServer *server.Server
 	origin    server.Origin
 	log       *slog.Logger
-	snapshots map[saltpeter.Role]*stateSnapshotCache // each role reads a state with other secrets masked
+	snapshots map[model.Role]*stateSnapshotCache // each role reads a state with other secrets masked
 	cluster   clusterStateCache
 }
 
@@ -34,8 +34,8 @@ type UI struct {
 // API.
 func Pages(log *slog.Logger) func(*server.Server, server.Origin, http.Handler) http.Handler {
 	return func(s *server.Server, origin server.Origin, next http.Handler) http.Handler {
-		snapshots := map[saltpeter.Role]*stateSnapshotCache{
-			saltpeter.RoleViewer: {}, saltpeter.RoleOperator: {}, saltpeter.RoleAdmin: {},
+		snapshots := map[model.Role]*stateSnapshotCache{
+			model.RoleViewer: {}, model.RoleOperator: {}, model.RoleAdmin: {},
 		}
 		return (&UI{apiServer: s, origin: origin, log: log, snapshots: snapshots}).routePages(next)
 	}

@@ -17,10 +17,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func get(t *testing.T, h http.Handler, path string, headers ...string) *httptest.ResponseRecorder {
@@ -190,7 +190,7 @@ func testViewCacheServesManyRequests(t *testing.T) {
 			t.Errorf("the ETag of %s is empty or changed after 7s", path)
 		}
 	}
-	viewer := f.createToken(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, model.RoleViewer)
 	body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String()
 	if !strings.Contains(body, "Needs the role operator; you are viewer") {
 		t.Error("the page does not name the role that the viewer is missing")
@@ -340,7 +340,7 @@ func TestFormsChangeState(t *testing.T) {
 
 func TestSignIn(t *testing.T) {
 	f := newSampleFleet()
-	_, secret, _ := strings.Cut(f.createToken(t, saltpeter.RoleOperator), " ")
+	_, secret, _ := strings.Cut(f.createToken(t, model.RoleOperator), " ")
 	h := newHandler(t, f)
 	for back, wantLocation := range map[string]string{"/ui/jobs?q=a": "/ui/jobs?q=a", "//evil.example/ui/": "/ui/"} {
 		w := post(h, "/ui/login", url.Values{"token": {" " + secret + "\n"}, "back": {back}})
@@ -357,7 +357,7 @@ func TestSignIn(t *testing.T) {
 
 func TestNotificationsPageShowsUseOfOutputChannel(t *testing.T) {
 	f := newSampleFleet()
-	f.AddJob("quota", func(j *saltpeter.JobStatus) { j.Job.NotifyOutput = []string{"ops"} })
+	f.AddJob("quota", func(j *model.JobStatus) { j.Job.NotifyOutput = []string{"ops"} })
 	assertPageContains(t, newHandler(t, f), "/ui/notifications", ">idle<", "Receives the output of quota.")
 }
 
@@ -374,7 +374,7 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 	if w := post(h, "/ui/notifications", nil); w.Code != http.StatusBadRequest {
 		t.Errorf("without a channel: status = %d, want 400", w.Code)
 	}
-	viewer := f.createToken(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, model.RoleViewer)
 	body = get(t, h, "/ui/notifications", "Authorization", viewer).Body.String()
 	if !strings.Contains(body, "Needs the role operator") ||
 		!strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
@@ -388,7 +388,7 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 
 func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
 	f := newSampleFleet()
-	f.createToken(t, saltpeter.RoleViewer)
+	f.createToken(t, model.RoleViewer)
 	w := get(t, newHandler(t, f), "/ui/jobs?q=a")
 	if w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
 		t.Errorf("redirected to %q, want the login page with a back parameter", w.Header().Get("Location"))
@@ -467,7 +467,7 @@ func TestNotFoundPageHintsAtDecodedSlash(t *testing.T) {
 // Errors from the API, such as a failed sign-in, look the same as the errors of pages.
 func TestProblemPageRendersAPIError(t *testing.T) {
 	w := httptest.NewRecorder()
-	problem := api.NewProblem(saltpeter.Errorf(saltpeter.CodeForbidden, "<no>").WithHint("use $http_host"))
+	problem := api.NewProblem(model.Errorf(model.CodeForbidden, "<no>").WithHint("use $http_host"))
 	ProblemPage(slog.New(slog.DiscardHandler))(w, httptest.NewRequest(http.MethodPost, "/ui/login", nil), problem)
 	body := w.Body.String()
 	if w.Code != http.StatusForbidden || !strings.Contains(body, "<h1>Forbidden</h1>") ||

@@ -7,58 +7,58 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestJobPageRendersEveryState(t *testing.T) {
-	for want, change := range map[string]func(*fakeFleet, *saltpeter.JobStatus){
-		"It has not run yet": func(_ *fakeFleet, j *saltpeter.JobStatus) { j.Job.Name = "backup" },
-		"Resume now": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Paused = &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true}
+	for want, change := range map[string]func(*fakeFleet, *model.JobStatus){
+		"It has not run yet": func(_ *fakeFleet, j *model.JobStatus) { j.Job.Name = "backup" },
+		"Resume now": func(_ *fakeFleet, j *model.JobStatus) {
+			j.Paused = &model.Window{Scope: model.ScopeJob, Name: "backup", Pause: true}
 		},
-		"In <a href=\"/ui/maintenance\">maintenance": func(f *fakeFleet, _ *saltpeter.JobStatus) {
-			f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "main"})
+		"In <a href=\"/ui/maintenance\">maintenance": func(f *fakeFleet, _ *model.JobStatus) {
+			f.AddWindow(model.Window{Scope: model.ScopeGroup, Name: "main"})
 		},
-		"It is running.": func(f *fakeFleet, _ *saltpeter.JobStatus) { f.addRun("backup", f.ago(time.Minute), "s") },
-		"a disk is ordered": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Known = &saltpeter.KnownFailure{Remark: "a disk is ordered"}
+		"It is running.": func(f *fakeFleet, _ *model.JobStatus) { f.addRun("backup", f.ago(time.Minute), "s") },
+		"a disk is ordered": func(_ *fakeFleet, j *model.JobStatus) {
+			j.Known = &model.KnownFailure{Remark: "a disk is ordered"}
 		},
-		"<dd>up to twice, 5 min later, on the machines that failed<": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Job.Retry = saltpeter.Retry{Times: 2, Delay: 5 * time.Minute}
+		"<dd>up to twice, 5 min later, on the machines that failed<": func(_ *fakeFleet, j *model.JobStatus) {
+			j.Job.Retry = model.Retry{Times: 2, Delay: 5 * time.Minute}
 		},
-		"<dt>Shell</dt><dd>pwsh": func(_ *fakeFleet, j *saltpeter.JobStatus) { j.Job.Shell = saltpeter.ShellPwsh },
-		"no further batch starts": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Job.StopAfter = saltpeter.MachineLimit{Machines: 5}
+		"<dt>Shell</dt><dd>pwsh": func(_ *fakeFleet, j *model.JobStatus) { j.Job.Shell = model.ShellPwsh },
+		"no further batch starts": func(_ *fakeFleet, j *model.JobStatus) {
+			j.Job.StopAfter = model.MachineLimit{Machines: 5}
 			j.Job.Splay = 10 * time.Minute
-			j.Job.Overlap = saltpeter.OverlapMachine
+			j.Job.Overlap = model.OverlapMachine
 		},
-		">ops</a>, starting with the 3rd failure in a row": func(_ *fakeFleet, j *saltpeter.JobStatus) {
+		">ops</a>, starting with the 3rd failure in a row": func(_ *fakeFleet, j *model.JobStatus) {
 			j.Job.Notify = []string{"ops"}
 			j.Job.NotifyAfter = 3
 			j.Job.FinishWithin = 3 * time.Hour
 		},
-		`is sent to <a href="/ui/notifications">reports</a>`: func(_ *fakeFleet, j *saltpeter.JobStatus) {
+		`is sent to <a href="/ui/notifications">reports</a>`: func(_ *fakeFleet, j *model.JobStatus) {
 			j.Job.NotifyOutput = []string{"reports"}
 		},
-		"https://hc.example/… is called": func(_ *fakeFleet, j *saltpeter.JobStatus) {
+		"https://hc.example/… is called": func(_ *fakeFleet, j *model.JobStatus) {
 			j.Job.HeartbeatURL = "https://hc.example/secret"
 		},
-		"heartbeat_url: https://hc.example/…": func(_ *fakeFleet, j *saltpeter.JobStatus) {
+		"heartbeat_url: https://hc.example/…": func(_ *fakeFleet, j *model.JobStatus) {
 			j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/secret", "command": "true"}`)
 		},
-		"Not retried: the next start came first.": func(f *fakeFleet, _ *saltpeter.JobStatus) {
-			f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
-				r.Attempt = &saltpeter.Attempt{Dropped: "the next start came first"}
+		"Not retried: the next start came first.": func(f *fakeFleet, _ *model.JobStatus) {
+			f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) {
+				r.Attempt = &model.Attempt{Dropped: "the next start came first"}
 			})
 		},
-		"Tried twice: earlier at": func(f *fakeFleet, _ *saltpeter.JobStatus) {
+		"Tried twice: earlier at": func(f *fakeFleet, _ *model.JobStatus) {
 			f.addRetriedRun()
 		},
 	} {
 		f := &fakeFleet{Node: apitest.New()}
-		f.AddJob("backup", func(j *saltpeter.JobStatus) {
+		f.AddJob("backup", func(j *model.JobStatus) {
 			if want != "It has not run yet" {
 				f.addRun("backup", f.ago(5*time.Hour), "ox")
 			}
@@ -76,14 +76,14 @@ func TestJobPageRendersEveryState(t *testing.T) {
 }
 
 // addRetriedRun adds a failed run and its retry, and returns the retry.
-func (f *fakeFleet) addRetriedRun() *saltpeter.Run {
-	first := f.addRun("backup", f.ago(2*time.Hour), "oox", func(r *saltpeter.Run) {
-		r.Attempt = &saltpeter.Attempt{First: r.ID, Next: fmt.Sprint("backup_", f.ago(time.Hour).Unix())}
+func (f *fakeFleet) addRetriedRun() *model.Run {
+	first := f.addRun("backup", f.ago(2*time.Hour), "oox", func(r *model.Run) {
+		r.Attempt = &model.Attempt{First: r.ID, Next: fmt.Sprint("backup_", f.ago(time.Hour).Unix())}
 	})
-	return f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseRetry
+	return f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) {
+		r.Cause = model.CauseRetry
 		r.Parent = first.ID
-		r.Attempt = &saltpeter.Attempt{Number: 1, First: first.ID, Before: saltpeter.Counts{saltpeter.OK: 2}}
+		r.Attempt = &model.Attempt{Number: 1, First: first.ID, Before: model.Counts{model.OK: 2}}
 	})
 }
 
@@ -107,30 +107,30 @@ func TestRunPageRendersEveryState(t *testing.T) {
 	} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("backup", nil)
-		r := f.addRun("backup", f.ago(time.Hour), outcomes, func(r *saltpeter.Run) {
+		r := f.addRun("backup", f.ago(time.Hour), outcomes, func(r *model.Run) {
 			r.Note = "a note"
 			r.Text = "a text"
 			r.Parent = "run-0"
 		})
 		f.assertRunPageContains(t, r, want)
 	}
-	for want, addRun := range map[string]func(*fakeFleet) *saltpeter.Run{
-		"backup matched no machine": func(f *fakeFleet) *saltpeter.Run {
+	for want, addRun := range map[string]func(*fakeFleet) *model.Run{
+		"backup matched no machine": func(f *fakeFleet) *model.Run {
 			r := f.addRun("backup", f.ago(time.Hour), "")
-			f.EndRun(r.Num, saltpeter.RunNoTargets, "nothing matched")
+			f.EndRun(r.Num, model.RunNoTargets, "nothing matched")
 			return r
 		},
-		"backup could not be started": func(f *fakeFleet) *saltpeter.Run {
+		"backup could not be started": func(f *fakeFleet) *model.Run {
 			r := f.addRun("backup", f.ago(time.Hour), "")
-			f.EndRun(r.Num, saltpeter.RunLaunchFailed, "no master answers")
+			f.EndRun(r.Num, model.RunLaunchFailed, "no master answers")
 			return r
 		},
-		"backup was killed by ops": func(f *fakeFleet) *saltpeter.Run {
-			return f.addRun("backup", f.ago(time.Hour), "kk", func(r *saltpeter.Run) { r.KilledBy = "ops" })
+		"backup was killed by ops": func(f *fakeFleet) *model.Run {
+			return f.addRun("backup", f.ago(time.Hour), "kk", func(r *model.Run) { r.KilledBy = "ops" })
 		},
-		"This replaces the planned retry": func(f *fakeFleet) *saltpeter.Run {
-			return f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
-				r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: f.ago(-time.Minute).UnixMilli()}
+		"This replaces the planned retry": func(f *fakeFleet) *model.Run {
+			return f.addRun("backup", f.ago(time.Hour), "x", func(r *model.Run) {
+				r.Attempt = &model.Attempt{First: r.ID, RetryMillis: f.ago(-time.Minute).UnixMilli()}
 			})
 		},
 		"2 of 3 machines are ok so far": (*fakeFleet).addRetriedRun,
@@ -142,7 +142,7 @@ func TestRunPageRendersEveryState(t *testing.T) {
 }
 
 // assertRunPageContains checks that the page of r contains want.
-func (f *fakeFleet) assertRunPageContains(t *testing.T, r *saltpeter.Run, want string) {
+func (f *fakeFleet) assertRunPageContains(t *testing.T, r *model.Run, want string) {
 	t.Helper()
 	w := get(t, newHandler(t, f), "/ui/runs/"+r.ID)
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
@@ -153,7 +153,7 @@ func (f *fakeFleet) assertRunPageContains(t *testing.T, r *saltpeter.Run, want s
 // The page shows who pushed the configuration, that the files are ignored, and how to switch back to them.
 func TestClusterPageShowsPushedConfiguration(t *testing.T) {
 	f := newSampleFleet()
-	if _, err := f.PushConfig(t.Context(), saltpeter.Actor{Name: "mira"}, api.ConfigPush{From: 7}); err != nil {
+	if _, err := f.PushConfig(t.Context(), model.Actor{Name: "mira"}, api.ConfigPush{From: 7}); err != nil {
 		t.Fatal(err)
 	}
 	page := get(t, newHandler(t, f), "/ui/cluster").Body.String()

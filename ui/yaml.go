@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/jsonyaml"
-	"github.com/syscollective/saltpeter/internal/settingsview"
+	"github.com/syscollective/saltpeter/internal/model/settingsview"
+	"github.com/syscollective/saltpeter/internal/text/jsonyaml"
 )
 
 // formatJobYAML converts a job's definition from JSON to the YAML form that the configuration files use. If the JSON is

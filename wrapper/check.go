@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )

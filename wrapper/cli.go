@@ -17,8 +17,8 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/syscollective/saltpeter/internal/dnscache"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/dnscache"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"

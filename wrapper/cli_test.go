@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
@@ -72,7 +72,7 @@ type testMachine struct {
 	env      []string
 }
 
-func newTestMachine(t testing.TB, tags string, specs ...saltpeter.CommandSpec) *testMachine {
+func newTestMachine(t testing.TB, tags string, specs ...model.CommandSpec) *testMachine {
 	t.Helper()
 	gateway := newTestGateway(t, newFakeState(specs...))
 	dir := t.TempDir()
@@ -185,7 +185,7 @@ func TestBinaryRemarksOnAmbiguousEnvFile(t *testing.T) {
 	}
 	spec := defaultSpec()
 	spec.Command = `test "$A" = hunter`
-	spec.Secrets = map[string]saltpeter.Secret{"A": {EnvFile: path}}
+	spec.Secrets = map[string]model.Secret{"A": {EnvFile: path}}
 	machine := newTestMachine(t, "", spec)
 
 	machine.launch(t)
@@ -284,7 +284,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
 	await.True(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
 	machine.gateway.node.state.mu.Lock()
-	next.state = saltpeter.Launched
+	next.state = model.Launched
 	next.updates = nil
 	next.spec.Command = "exit 0"
 	machine.gateway.node.state.mu.Unlock()

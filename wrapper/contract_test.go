@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/contract"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -15,10 +15,10 @@ import (
 // for each wrapper.
 type protocolClient struct {
 	net   fakeNet
-	links map[saltpeter.Nonce]Link
+	links map[model.Nonce]Link
 }
 
-func secretForNonce(nonce saltpeter.Nonce) []byte {
+func secretForNonce(nonce model.Nonce) []byte {
 	for _, secret := range contract.WrapperSecrets {
 		if sha256.Sum256(secret) == nonce {
 			return secret
@@ -28,7 +28,7 @@ func secretForNonce(nonce saltpeter.Nonce) []byte {
 }
 
 // dial opens a new connection for the wrapper with the given nonce.
-func (c protocolClient) dial(ctx context.Context, nonce saltpeter.Nonce) (Link, error) {
+func (c protocolClient) dial(ctx context.Context, nonce model.Nonce) (Link, error) {
 	l, err := c.net.Dial(ctx, "wss://a")
 	if err == nil {
 		c.links[nonce] = l
@@ -71,56 +71,56 @@ func receiveType(ctx context.Context, l Link, types ...wire.Type) (*wire.Message
 	}
 }
 
-func (c protocolClient) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (c protocolClient) Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error) {
 	l, err := c.dial(ctx, req.Nonce)
 	if err != nil {
-		return saltpeter.GrantResponse{}, err
+		return model.GrantResponse{}, err
 	}
 	hello := &wire.Message{Type: wire.TypeHello, Nonce: req.Nonce[:]}
 	if _, err := roundTrip(ctx, l, hello, wire.TypeRuns); err != nil {
-		return saltpeter.GrantResponse{}, err
+		return model.GrantResponse{}, err
 	}
 	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: req.Ask}, wire.TypeGrant, wire.TypeRefused)
 	if err != nil {
-		return saltpeter.GrantResponse{}, err
+		return model.GrantResponse{}, err
 	}
-	return saltpeter.GrantResponse{Granted: msg.Type == wire.TypeGrant, Spec: msg.Spec}, nil
+	return model.GrantResponse{Granted: msg.Type == wire.TypeGrant, Spec: msg.Spec}, nil
 }
 
-func (c protocolClient) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+func (c protocolClient) Resume(ctx context.Context, req model.ResumeRequest) (model.ResumeResponse, error) {
 	l, err := c.dial(ctx, req.Nonce)
 	if err != nil {
-		return saltpeter.ResumeResponse{}, err
+		return model.ResumeResponse{}, err
 	}
 	msg, err := roundTrip(ctx, l, &wire.Message{
 		Type: wire.TypeResume, RunNum: req.Ref.Run, Secret: secretForNonce(req.Nonce),
 	}, wire.TypeGrant, wire.TypeResumed)
 	if err != nil {
-		return saltpeter.ResumeResponse{}, err
+		return model.ResumeResponse{}, err
 	}
-	state, _ := saltpeter.ParseTargetState(msg.State)
-	return saltpeter.ResumeResponse{
+	state, _ := model.ParseTargetState(msg.State)
+	return model.ResumeResponse{
 		Winner: msg.Next > 0, State: state, Done: msg.Done, Next: msg.Next, Spec: msg.Spec,
 	}, nil
 }
 
-func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (c protocolClient) Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error) {
 	l := c.links[reports[0].Nonce]
 	var last *wire.Message
 	for _, update := range reports[0].Updates {
 		var err error
 		switch update.Kind {
-		case saltpeter.UpdateOutput:
+		case model.UpdateOutput:
 			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameOutput, Seq: update.Seq, Data: update.Data})
-		case saltpeter.UpdateSkip:
+		case model.UpdateSkip:
 			err = l.SendFrame(ctx, &wire.Frame{
 				Kind: wire.FrameSkip, Seq: update.Seq, Covers: update.Covers, Skipped: update.Skipped,
 			})
-		case saltpeter.UpdateStarted:
+		case model.UpdateStarted:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeStarted})
-		case saltpeter.UpdateDeclined:
+		case model.UpdateDeclined:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeDeclined, Code: update.Code})
-		case saltpeter.UpdateResult:
+		case model.UpdateResult:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeResult, Seq: update.Seq, Code: update.Code})
 		default:
 			err = errors.New("no such word")
@@ -132,17 +132,17 @@ func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) 
 			return nil, err
 		}
 	}
-	return []saltpeter.ReportResponse{
+	return []model.ReportResponse{
 		{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended},
 	}, nil
 }
 
 func TestFakeNodeSatisfiesContract(t *testing.T) {
-	contract.TestWrappers(t, true, func(t *testing.T) (contract.WrapperBackend, saltpeter.GrantRequest) {
+	contract.TestWrappers(t, true, func(t *testing.T) (contract.WrapperBackend, model.GrantRequest) {
 		client := protocolClient{
-			net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[saltpeter.Nonce]Link{},
+			net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[model.Nonce]Link{},
 		}
 		t.Cleanup(client.net["wss://a"].closeLinks)
-		return client, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}}
+		return client, model.GrantRequest{Ref: model.TargetRef{Run: 1}}
 	})
 }

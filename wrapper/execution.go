@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
@@ -26,15 +26,15 @@ const execKillDelay = time.Second
 
 // Exit codes that are reported for runs whose command did not start.
 var (
-	codeNotStarted = saltpeter.NotStarted.Code()
-	codeKilled     = saltpeter.Killed.Code()
+	codeNotStarted = model.NotStarted.Code()
+	codeKilled     = model.Killed.Code()
 )
 
 // commandRunner runs one command in its own goroutine, from the permission to start until the command has ended.
 // Canceling the goroutine's context kills the command, but only tests do that.
 type commandRunner struct {
 	localRun *localRun
-	spec     *saltpeter.CommandSpec
+	spec     *model.CommandSpec
 	entry    Entry         // the command's journal entry; startCommand fills in its PID and start time
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
@@ -39,8 +39,8 @@ type executionHarness struct {
 	hadSoftTimeout atomic.Bool
 }
 
-func newSpec(command string) *saltpeter.CommandSpec {
-	return &saltpeter.CommandSpec{
+func newSpec(command string) *model.CommandSpec {
+	return &model.CommandSpec{
 		Run:             "job_1",
 		Job:             "job",
 		Machine:         "m1",
@@ -59,7 +59,7 @@ func newTestExecutor(extraArgs ...string) *spawn.LocalExecutor {
 
 // startTestExecution starts an execution in the background. It keeps about the first MiB of output, and only counts the
 // rest.
-func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Executor) *executionHarness {
+func startTestExecution(t *testing.T, spec *model.CommandSpec, executor Executor) *executionHarness {
 	t.Helper()
 	stateDir := t.TempDir()
 	events, chunks := make(chan sessionEvent), make(chan outputChunk)
@@ -118,7 +118,7 @@ func (h *executionHarness) wait(t *testing.T) *executionResult {
 	return await.Receive(t, "the end of the execution", h.result)
 }
 
-func runTestExecution(t *testing.T, spec *saltpeter.CommandSpec) *executionResult {
+func runTestExecution(t *testing.T, spec *model.CommandSpec) *executionResult {
 	t.Helper()
 	return startTestExecution(t, spec, newTestExecutor()).wait(t)
 }
@@ -175,14 +175,14 @@ func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 	command := "touch " + marker
 	tests := []struct {
 		name string
-		spec func(*saltpeter.CommandSpec)
+		spec func(*model.CommandSpec)
 		want string
 	}{
-		{"no such directory", func(s *saltpeter.CommandSpec) { s.Cwd = "/no/such/dir" }, "no such file or directory"},
-		{"directory is a file", func(s *saltpeter.CommandSpec) { s.Cwd = "/etc/passwd" }, "not a directory"},
-		{"no such user", func(s *saltpeter.CommandSpec) { s.User = "nobody-of-that-name" }, "unknown user"},
-		{"malformed user", func(s *saltpeter.CommandSpec) { s.User = "a:b" }, "malformed"},
-		{"too long a command", func(s *saltpeter.CommandSpec) { s.Command += strings.Repeat(" ", 300<<10) },
+		{"no such directory", func(s *model.CommandSpec) { s.Cwd = "/no/such/dir" }, "no such file or directory"},
+		{"directory is a file", func(s *model.CommandSpec) { s.Cwd = "/etc/passwd" }, "not a directory"},
+		{"no such user", func(s *model.CommandSpec) { s.User = "nobody-of-that-name" }, "unknown user"},
+		{"malformed user", func(s *model.CommandSpec) { s.User = "a:b" }, "malformed"},
+		{"too long a command", func(s *model.CommandSpec) { s.Command += strings.Repeat(" ", 300<<10) },
 			"argument list too long"},
 	}
 	for _, tt := range tests {
@@ -248,7 +248,7 @@ type readyProcess struct {
 	readyExecutor
 }
 
-func (e readyExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
+func (e readyExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (Process, error) {
 	spec.Cwd = e.dir
 	proc, err := newTestExecutor().Prepare(ctx, spec)
 	return readyProcess{proc, e}, err
@@ -438,7 +438,7 @@ type gatedExecutor struct {
 	proceed chan struct{}
 }
 
-func (e *gatedExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
+func (e *gatedExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (Process, error) {
 	<-e.proceed
 	return e.Executor.Prepare(ctx, spec)
 }
@@ -460,7 +460,7 @@ func TestExecutionReportsExceededLimit(t *testing.T) {
 		"fsize": {"echo text > file", 0},
 	} {
 		spec := newSpec(tt.command)
-		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: tt.value, "core": 0}
+		spec.Cwd, spec.Limits = t.TempDir(), model.Limits{name: tt.value, "core": 0}
 		if r := runTestExecution(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
 			t.Errorf("%s: ended = %+v, declined = %+v, want the end text to name the limit", name, r.ended, r.declined)
 		}
@@ -479,7 +479,7 @@ func TestKillInterruptsSecretLookup(t *testing.T) {
 	}
 	t.Setenv("PATH", binDir+":"+os.Getenv("PATH"))
 	spec := newSpec("true")
-	spec.Secrets = map[string]saltpeter.Secret{"A": {Pillar: "a"}}
+	spec.Secrets = map[string]model.Secret{"A": {Pillar: "a"}}
 	h := startTestExecution(t, spec, newTestExecutor())
 	fromChild, err := os.Open(pipe) // returns once salt-call's child runs
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeExecutor is an Executor that runs a Go function instead of each command.
@@ -18,7 +18,7 @@ type fakeExecutor struct {
 	boot   func() time.Duration
 }
 
-func (e *fakeExecutor) Prepare(context.Context, *saltpeter.CommandSpec) (Process, error) {
+func (e *fakeExecutor) Prepare(context.Context, *model.CommandSpec) (Process, error) {
 	p := &fakeProcess{executor: e, exited: make(chan struct{}), signals: make(chan syscall.Signal, 8)}
 	p.reader, p.writer = io.Pipe()
 	e.mu.Lock()
@@ -105,15 +105,15 @@ func (p *fakeProcess) Close() {
 // fakeJournal keeps entries in memory.
 type fakeJournal struct {
 	mu      sync.Mutex
-	entries map[saltpeter.TargetRef]Entry
+	entries map[model.TargetRef]Entry
 	orphans []Entry
 	writes  int
 	err     error
 }
 
 // targetRefOf returns the target that a journal entry belongs to.
-func targetRefOf(e Entry) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: e.RunNum, Target: e.Target}
+func targetRefOf(e Entry) model.TargetRef {
+	return model.TargetRef{Run: e.RunNum, Target: e.Target}
 }
 
 func (j *fakeJournal) Write(e Entry) error {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -30,8 +30,8 @@ type fakeState struct {
 // fakeTarget is one target in a fakeState.
 type fakeTarget struct {
 	entry      wire.RunAssignment
-	spec       saltpeter.CommandSpec
-	state      saltpeter.TargetState
+	spec       model.CommandSpec
+	state      model.TargetState
 	nonce      [32]byte
 	nextSeq    uint64
 	seenFrames map[uint64][]byte // each frame as it first arrived, even if it was not committed
@@ -50,7 +50,7 @@ type outputGap struct {
 	size   uint64
 }
 
-func newFakeState(specs ...saltpeter.CommandSpec) *fakeState {
+func newFakeState(specs ...model.CommandSpec) *fakeState {
 	state := &fakeState{}
 	for i, spec := range specs {
 		state.targets = append(state.targets, &fakeTarget{
@@ -58,7 +58,7 @@ func newFakeState(specs ...saltpeter.CommandSpec) *fakeState {
 				RunNum: uint64(i + 1), Run: spec.Run, Job: spec.Job, AllowOverlap: true, State: "launched",
 				HeartbeatMS: 5000, StartWindowMS: 60000,
 			},
-			spec: spec, state: saltpeter.Launched, nextSeq: 1, seenFrames: map[uint64][]byte{},
+			spec: spec, state: model.Launched, nextSeq: 1, seenFrames: map[uint64][]byte{},
 		})
 	}
 	return state
@@ -375,7 +375,7 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 		return nil, l.handleStart(t, msg)
 	}
 	if msg.Type == wire.TypeLocked {
-		return func() { t.updates = append(t.updates, msg.Type); t.state = saltpeter.NotStarted },
+		return func() { t.updates = append(t.updates, msg.Type); t.state = model.NotStarted },
 			func() { l.sendToWrapper(wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true}) }
 	}
 	if !l.opened[msg.Run] && !(msg.Type == wire.TypeDeclined && l.helloAccepted) {
@@ -412,9 +412,9 @@ func (l *fakeLink) handleStart(t *fakeTarget, msg *wire.Message) func() {
 	switch {
 	case l.node.startRejection != "":
 		return reject(l.node.startRejection)
-	case t.state == saltpeter.Launched:
-		t.state, t.nonce = saltpeter.Granted, l.nonce
-	case t.state != saltpeter.Granted || t.nonce != l.nonce:
+	case t.state == model.Launched:
+		t.state, t.nonce = model.Granted, l.nonce
+	case t.state != model.Granted || t.nonce != l.nonce:
 		return reject("state " + t.state.String())
 	}
 	l.opened[msg.Run] = true
@@ -454,7 +454,7 @@ func (l *fakeLink) handleResume(msg *wire.Message) func() {
 		}
 	}
 	if sha256.Sum256(msg.Secret) != t.nonce {
-		if t.state != saltpeter.Waiting && t.state != saltpeter.Launched {
+		if t.state != model.Waiting && t.state != model.Launched {
 			return func() {
 				l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: msg.Run, Text: "not the winner", Final: true})
 			}
@@ -463,7 +463,7 @@ func (l *fakeLink) handleResume(msg *wire.Message) func() {
 	}
 	l.nonce = t.nonce
 	l.targets[msg.Run], l.opened[msg.Run] = t, true
-	if t.state == saltpeter.Granted {
+	if t.state == model.Granted {
 		spec := t.spec
 		return func() {
 			l.sendToWrapper(wire.Message{
@@ -488,17 +488,17 @@ func (l *fakeLink) handleUpdate(t *fakeTarget, msg *wire.Message) (func(), func(
 		switch msg.Type {
 		case wire.TypeStarted:
 			t.started++
-			t.state = saltpeter.Started
+			t.state = model.Started
 		case wire.TypeResult:
 			if msg.Seq == t.nextSeq && t.final == nil {
 				t.final = msg
 				t.nextSeq++
-				t.state = saltpeter.OK
+				t.state = model.OK
 			}
 		case wire.TypeDeclined:
 			if t.final == nil {
 				t.final = msg
-				t.state = saltpeter.NotStarted
+				t.state = model.NotStarted
 			}
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -24,8 +24,8 @@ type sessionFixture struct {
 	done          chan error
 }
 
-func defaultSpec() saltpeter.CommandSpec {
-	return saltpeter.CommandSpec{
+func defaultSpec() model.CommandSpec {
+	return model.CommandSpec{
 		Run:             "job_1",
 		Job:             "job",
 		Machine:         "m1",
@@ -39,11 +39,11 @@ func defaultSpec() saltpeter.CommandSpec {
 // newSessionFixture returns a fixture with the given number of nodes, named a, b, c and so on. script runs instead of
 // each command.
 func newSessionFixture(
-	t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.CommandSpec,
+	t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...model.CommandSpec,
 ) *sessionFixture {
 	t.Helper()
 	if len(specs) == 0 {
-		specs = []saltpeter.CommandSpec{defaultSpec()}
+		specs = []model.CommandSpec{defaultSpec()}
 	}
 	f := &sessionFixture{state: newFakeState(specs...), net: fakeNet{}, done: make(chan error, 1)}
 	opts := &Options{
@@ -57,7 +57,7 @@ func newSessionFixture(
 	start := time.Now()
 	boot := func() time.Duration { return time.Since(start) + time.Duration(f.bootClockSkew.Load()) }
 	f.executor = &fakeExecutor{script: script, boot: boot}
-	f.journal = &fakeJournal{entries: map[saltpeter.TargetRef]Entry{}}
+	f.journal = &fakeJournal{entries: map[model.TargetRef]Entry{}}
 	f.locker = &fakeLocker{held: &f.heldLocks}
 	dir := t.TempDir()
 	f.Session = NewSession(opts, Dependencies{

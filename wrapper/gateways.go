@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // GatewayCache is a list of gateway URLs that the wrappers on one machine share. If all nodes get new addresses while a

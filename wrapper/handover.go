@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // A standby wrapper is a long-lived process that waits for jobs. From time to time it hands that role over to a new

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -216,7 +216,7 @@ func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
 		Version:   wire.Version,
 		Machine:   s.opts.Machine,
 		BootID:    s.hostInfo.BootID,
-		InitStart: cmp.Or(s.hostInfo.InitStart, saltpeter.UnknownInitStart),
+		InitStart: cmp.Or(s.hostInfo.InitStart, model.UnknownInitStart),
 		Host:      s.hostInfo.Host,
 		Build:     s.hostInfo.Build,
 	}

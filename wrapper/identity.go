@@ -13,17 +13,17 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 // The values of the --identity flag.
 const (
 	// identitySalt makes a wrapper prove its identity with the Salt minion's own key, <pki_dir>/minion.pem.
-	identitySalt = saltpeter.IdentitySaltKey
+	identitySalt = model.IdentitySaltKey
 	// identityToken means that a wrapper authenticates only with the token from its command line. The wrapper does not
 	// use a key to prove its identity.
-	identityToken = saltpeter.IdentityToken
+	identityToken = model.IdentityToken
 	// identityFile makes a wrapper prove its identity with an Ed25519 key file, as simulated machines do.
 	identityFile = wire.ProofFileKey
 )

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -40,7 +40,7 @@ type jobLog struct {
 }
 
 // newJobLog returns the log that spec configures, or nil if logging is off.
-func newJobLog(writer *jobLogWriter, spec *saltpeter.CommandSpec) *jobLog {
+func newJobLog(writer *jobLogWriter, spec *model.CommandSpec) *jobLog {
 	if spec.LogDir == "" || silentLogLevels[spec.LogLevel] {
 		return nil
 	}

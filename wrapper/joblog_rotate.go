@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // maxJobLogSize is the size in bytes at which a job log is rotated. A job that runs every second takes several days to

@@ -11,9 +11,9 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/dnscache"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
@@ -70,9 +70,9 @@ type localRun struct {
 	granted         bool   // a grant was received, even if it was not usable
 	releaseLock     func() // nil unless the job's lock is held
 
-	spec         *saltpeter.CommandSpec // the command and its settings, which arrive with the grant
-	deadline     time.Duration          // latest CLOCK_BOOTTIME at which the command may start
-	execution    *commandRunner         // nil before phasePreparing
+	spec         *model.CommandSpec // the command and its settings, which arrive with the grant
+	deadline     time.Duration      // latest CLOCK_BOOTTIME at which the command may start
+	execution    *commandRunner     // nil before phasePreparing
 	log          *jobLog
 	startedAt    time.Time
 	pid          int // 0 until the command has started

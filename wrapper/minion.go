@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // An operator can rename a Salt minion while it has running wrappers. Those wrappers keep the old name, and new

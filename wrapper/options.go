@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -221,7 +221,7 @@ func (o *Options) setDirectories(stateFlag string) error {
 
 // validateLaunchOptions validates the options that only `sp_wrapper launch` has.
 func (o *Options) validateLaunchOptions() error {
-	if _, err := saltpeter.ParseLaunchID(o.Launch); err != nil {
+	if _, err := model.ParseLaunchID(o.Launch); err != nil {
 		return fmt.Errorf("--id: %w", err)
 	}
 	if o.Window <= 0 {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -60,7 +60,7 @@ func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
 					stopped:     make(chan struct{}),
 				}
 				e := &commandRunner{
-					spec: &saltpeter.CommandSpec{
+					spec: &model.CommandSpec{
 						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
 					},
 					kills: make(chan time.Duration, 1),
@@ -124,7 +124,7 @@ func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
 				p.fakeProcess = &fakeProcess{exited: make(chan struct{})}
 				chunks := make(chan outputChunk)
 				e := &commandRunner{
-					spec: &saltpeter.CommandSpec{
+					spec: &model.CommandSpec{
 						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
 					},
 					kills:  make(chan time.Duration, 1),
@@ -197,7 +197,7 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 				f.withLock(func() {
 					f.node("a").noLeader, f.node("a").isolatedAt = false, time.Time{}
 					if granted {
-						f.state.targets[0].state, f.state.targets[0].nonce = saltpeter.Granted, f.Session.nonce
+						f.state.targets[0].state, f.state.targets[0].nonce = model.Granted, f.Session.nonce
 					}
 				})
 				f.waitForExit(t, time.Minute)

@@ -3,7 +3,7 @@ package wrapper
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 

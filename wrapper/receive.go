@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -183,7 +183,7 @@ func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Messa
 // run's state in the cluster, the wrapper gives up the run or keeps trying to start it.
 func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
-	state, knownToCluster := saltpeter.ParseTargetState(msg.State)
+	state, knownToCluster := model.ParseTargetState(msg.State)
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
 	case !knownToCluster || msg.Done:
@@ -201,7 +201,7 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 	case run.phase == phaseGrantUnknown:
 		// The wrapper has given up on starting the command.
 		run.finish()
-	case state == saltpeter.Granted:
+	case state == model.Granted:
 		// The grant should follow. If it doesn't, another start request fetches it.
 		attached.mayRequest = true
 		attached.acceptsUpdates = true

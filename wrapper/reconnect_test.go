@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
@@ -171,7 +171,7 @@ func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 		f.start(t)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if f.Session.current.url != "wss://b" || f.firstTarget().state != saltpeter.Started {
+		if f.Session.current.url != "wss://b" || f.firstTarget().state != model.Started {
 			t.Errorf("a minute after the partition: node %s, target %s, want wss://b and started",
 				f.Session.current.url, f.firstTarget().state)
 		}
@@ -183,7 +183,7 @@ func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 // After a disconnect, every run of the launch is resumed, and their updates don't get mixed up.
 func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var specs []saltpeter.CommandSpec
+		var specs []model.CommandSpec
 		for i := range 8 {
 			spec := defaultSpec()
 			spec.Job = fmt.Sprintf("job%d", i)

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -189,8 +189,8 @@ func runWithRandomFaults(t *testing.T, rnd *rand.Rand) {
 		written.Len(), target.nextSeq-1, dials, f.executor.executedCount())
 	// The run was not granted within the start window, or the grant came too late.
 	if f.executor.executedCount() == 0 {
-		if target.state != saltpeter.Launched && target.state != saltpeter.NotStarted &&
-			target.state != saltpeter.Granted {
+		if target.state != model.Launched && target.state != model.NotStarted &&
+			target.state != model.Granted {
 			t.Fatalf("the command was not executed, but the target is %v", target.state)
 		}
 		return
@@ -398,10 +398,10 @@ func TestSessionDeclinesAfterSuspendBeforeGrant(t *testing.T) {
 	tests := []struct {
 		name   string
 		window time.Duration
-		state  saltpeter.TargetState
+		state  model.TargetState
 	}{
-		{"the window is over", 7 * time.Second, saltpeter.Granted},
-		{"the record has lost it", time.Minute, saltpeter.Lost},
+		{"the window is over", 7 * time.Second, model.Granted},
+		{"the record has lost it", time.Minute, model.Lost},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -532,7 +532,7 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
 		f.Session.deps.Executor = hangingExecutor{f.executor}
 		f.start(t)
-		f.waitForExit(t, saltpeter.MaxExecWithin+2*execKillDelay)
+		f.waitForExit(t, model.MaxExecWithin+2*execKillDelay)
 		target := f.firstTarget()
 		if target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted ||
 			target.final.Text != errStartHung.Error() {
@@ -544,7 +544,7 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 // hangingExecutor returns processes whose Exec hangs until they are killed, as if in chdir(2).
 type hangingExecutor struct{ *fakeExecutor }
 
-func (e hangingExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
+func (e hangingExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (Process, error) {
 	p, err := e.fakeExecutor.Prepare(ctx, spec)
 	return hangingProcess{p.(*fakeProcess)}, err
 }
@@ -618,7 +618,7 @@ func TestSessionStartsNothingWhenRejected(t *testing.T) {
 	}{
 		{"start is refused", func(f *sessionFixture) { f.node("a").startRejection = "killed" }, ""},
 		{"hello is refused", func(f *sessionFixture) { f.node("a").helloRejection = "token" }, ""},
-		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].state = saltpeter.Granted }, ""},
+		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].state = model.Granted }, ""},
 		{"the lock is held", func(f *sessionFixture) {
 			f.state.targets[0].entry.AllowOverlap = false
 			f.locker.err = &HeldError{Job: "job", PID: 7}
@@ -655,7 +655,7 @@ func TestSessionStartsNothingWhenRejected(t *testing.T) {
 // A start was granted, but the grant was lost with the connection. Whatever rejection follows, the wrapper resumes its
 // target with its secret. It executes the command if that is still allowed, and otherwise reports that it never did.
 func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
-	markLost := func(f *sessionFixture) { f.state.targets[0].state = saltpeter.Lost }
+	markLost := func(f *sessionFixture) { f.state.targets[0].state = model.Lost }
 	tests := []struct {
 		name  string
 		setup func(*sessionFixture)
@@ -679,7 +679,7 @@ func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
 				f.start(t)
 				time.Sleep(time.Second)
 				f.withLock(func() {
-					if f.state.targets[0].state != saltpeter.Granted {
+					if f.state.targets[0].state != model.Granted {
 						t.Error("the target is not in state Granted")
 					}
 					f.node("a").grantDelay = 0

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -299,7 +299,7 @@ func TestStandbyResumesOnOldNode(t *testing.T) {
 		f.node("a").closeLinks()
 		target := f.waitForFinalUpdate(t, 1)
 		assertOutput(t, *target, []byte("hello"))
-		if target.final.Code != 3 || target.state != saltpeter.OK {
+		if target.final.Code != 3 || target.state != model.OK {
 			t.Errorf("final = %+v, want code 3 and the target in state OK", target.final)
 		}
 		f.waitForExit(t, 10*time.Minute)

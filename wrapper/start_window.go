@@ -3,7 +3,7 @@ package wrapper
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A wrapper keeps asking for permission to start a command (the grant) only for a limited time, the start window. The
@@ -81,7 +81,7 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 
 	// The response to a pending request may be a late grant, which the wrapper must decline. Wait as long as that grant
 	// would be valid. Wait at least catchUpTime.
-	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
+	deadline := run.lastRequestAt.Add(model.MaxExecWithin)
 	if minDeadline := run.windowExpiredAt.Add(catchUpTime); deadline.Before(minDeadline) {
 		deadline = minDeadline
 	}

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
@@ -81,7 +81,7 @@ func TestBinaryDescribesItsHost(t *testing.T) {
 	hello := machine.gateway.node.lastHello
 	host, _ := os.Hostname()
 	_, initErr := procfs.ReadStat(1) // hidepid conceals it
-	hasInitStart := hello.InitStart != saltpeter.UnknownInitStart || initErr != nil
+	hasInitStart := hello.InitStart != model.UnknownInitStart || initErr != nil
 	if hello.BootID != procfs.BootID() || hello.Host != host || hello.Build == "" || !hasInitStart {
 		t.Errorf("hello = %+v, want the boot ID, host name, version and start time of init", hello)
 	}

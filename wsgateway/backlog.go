@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 // Output that the cluster can't store yet should wait on its machine. So the gateway gives each run a window, which is
@@ -47,7 +47,7 @@ func (b *updateBatcher) recordCommit(target *sessionTargetState) {
 	}
 }
 
-func isOutput(update saltpeter.Update) bool { return update.Kind == saltpeter.UpdateOutput }
+func isOutput(update model.Update) bool { return update.Kind == model.UpdateOutput }
 
 // awaitBulkTurn lets one frame of bulk output pass each time the node's other goroutines have had the CPU. Older
 // wrappers send a megabyte each at once, and Raft must not wait behind all of them.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -93,7 +93,7 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 func TestBackpressureBlocksOnlyOneSession(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeader(t)
-		refs := []saltpeter.TargetRef{{Run: 1}, {Run: 2}}
+		refs := []model.TargetRef{{Run: 1}, {Run: 2}}
 		leader.addTarget(refs[0], testLaunch, "web-1")
 		leader.addTarget(refs[1], testLaunch, "web-2")
 		gw := startGateway(t, leader, func(c *Config) { c.Limits.SessionUpdates = 10 })
@@ -178,8 +178,8 @@ func TestUpdatesAreRateLimited(t *testing.T) {
 func TestNonReadingPeerIsDisconnected(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeader(t)
-		leader.addTarget(saltpeter.TargetRef{Run: 1}, testLaunch, "web-1")
-		leader.addTarget(saltpeter.TargetRef{Run: 2}, testLaunch, "web-2")
+		leader.addTarget(model.TargetRef{Run: 1}, testLaunch, "web-1")
+		leader.addTarget(model.TargetRef{Run: 2}, testLaunch, "web-2")
 		gw := startGateway(t, leader, nil)
 		stalled, err := gw.tryDialWithoutReader()
 		if err != nil {
@@ -217,7 +217,7 @@ func TestBatchesAreFairBetweenTargets(t *testing.T) {
 		var clients []*testClient
 		for i := range 4 {
 			machine := fmt.Sprint("web-", i)
-			leader.addTarget(saltpeter.TargetRef{Run: uint64(i + 1)}, testLaunch, machine)
+			leader.addTarget(model.TargetRef{Run: uint64(i + 1)}, testLaunch, machine)
 			c := gw.mustDial()
 			c.send(newHello(testLaunch, machine, machine))
 			c.expectMessage(wire.TypeRuns)

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -103,7 +103,7 @@ func newUpdateBatcher(
 // reportBatch is a batch of updates that is sent to the leader in one call. reports[i] holds the updates of targets[i].
 type reportBatch struct {
 	targets []*sessionTargetState
-	reports []saltpeter.Report
+	reports []model.Report
 	updates int
 	bytes   int64
 }
@@ -231,13 +231,13 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 // The caller must add the report to the batch, unless it is empty.
 func (b *updateBatcher) takeTargetUpdates(
 	target *sessionTargetState, batch *reportBatch,
-) (report saltpeter.Report, size int64, noRoom bool) {
+) (report model.Report, size int64, noRoom bool) {
 	target.session.mu.Lock()
 	defer target.session.mu.Unlock()
 	if len(target.pending) == 0 {
 		// The updates were dropped while the target was in the queue.
 		target.queued = false
-		return saltpeter.Report{}, 0, false
+		return model.Report{}, 0, false
 	}
 
 	// Count the updates that fit.
@@ -256,7 +256,7 @@ func (b *updateBatcher) takeTargetUpdates(
 		count++
 	}
 	if count == 0 {
-		return saltpeter.Report{}, 0, true
+		return model.Report{}, 0, true
 	}
 
 	// None of the target's updates is ready until this Report call returns, not even those that stay pending.
@@ -270,7 +270,7 @@ func (b *updateBatcher) takeTargetUpdates(
 	if len(target.pending) == 0 {
 		target.pending = nil // don't keep the array alive
 	}
-	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, false
+	return model.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, false
 }
 
 // sendBatch sends a batch to the leader, and passes the outcome for each target to that target's session.
@@ -293,8 +293,8 @@ func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error
 
 // reportToLeader sends reports to the leader, and checks that it gets one matching response for each.
 func (b *updateBatcher) reportToLeader(
-	ctx context.Context, reports []saltpeter.Report,
-) ([]saltpeter.ReportResponse, error) {
+	ctx context.Context, reports []model.Report,
+) ([]model.ReportResponse, error) {
 	timeout := b.limits.Report
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -25,37 +25,37 @@ type benchLeader struct {
 	calls atomic.Uint64
 
 	mu   sync.Mutex
-	next map[saltpeter.TargetRef]uint64
+	next map[model.TargetRef]uint64
 }
 
 func newBenchLeader(delay time.Duration) *benchLeader {
-	return &benchLeader{delay: delay, next: map[saltpeter.TargetRef]uint64{}}
+	return &benchLeader{delay: delay, next: map[model.TargetRef]uint64{}}
 }
 
-func (l *benchLeader) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
-	return []saltpeter.LaunchedRun{
-		{Ref: saltpeter.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: saltpeter.Launched},
+func (l *benchLeader) Hello(context.Context, model.WrapperInfo) ([]model.LaunchedRun, error) {
+	return []model.LaunchedRun{
+		{Ref: model.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: model.Launched},
 	}, nil
 }
 
-func (l *benchLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	return saltpeter.GrantResponse{
-		Granted: true, Spec: &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+func (l *benchLeader) Start(_ context.Context, req model.GrantRequest) (model.GrantResponse, error) {
+	return model.GrantResponse{
+		Granted: true, Spec: &model.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
 	}, nil
 }
 
-func (l *benchLeader) Resume(context.Context, saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
-	return saltpeter.ResumeResponse{Unknown: true}, nil
+func (l *benchLeader) Resume(context.Context, model.ResumeRequest) (model.ResumeResponse, error) {
+	return model.ResumeResponse{Unknown: true}, nil
 }
 
-func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (l *benchLeader) Report(_ context.Context, reports []model.Report) ([]model.ReportResponse, error) {
 	l.calls.Add(1)
 	if l.delay > 0 {
 		time.Sleep(l.delay)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	responses := make([]saltpeter.ReportResponse, len(reports))
+	responses := make([]model.ReportResponse, len(reports))
 	for i := range reports {
 		r := &reports[i]
 		next := max(l.next[r.Ref], 1)
@@ -65,14 +65,14 @@ func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]s
 			}
 		}
 		l.next[r.Ref] = next
-		responses[i] = saltpeter.ReportResponse{Ref: r.Ref, Next: next, Started: true}
+		responses[i] = model.ReportResponse{Ref: r.Ref, Next: next, Started: true}
 	}
 	return responses, nil
 }
 
-func (l *benchLeader) Lock(context.Context, saltpeter.LockRefusal) error                 { return nil }
-func (l *benchLeader) ConfirmRunning(context.Context, []saltpeter.TargetRef) error       { return nil }
-func (l *benchLeader) Heard(context.Context, []saltpeter.TargetRef) error                { return nil }
+func (l *benchLeader) Lock(context.Context, model.LockRefusal) error                     { return nil }
+func (l *benchLeader) ConfirmRunning(context.Context, []model.TargetRef) error           { return nil }
+func (l *benchLeader) Heard(context.Context, []model.TargetRef) error                    { return nil }
 func (l *benchLeader) Verify(context.Context, string, *wire.IdentityProof, []byte) error { return nil }
 
 const benchWindow = 16

@@ -10,31 +10,31 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 // Leader is the gateway's interface to the cluster's leader, which may be this node or another.
 type Leader interface {
-	// Hello returns the runs that a wrapper was launched for. An error with saltpeter.CodeNotFound means that the
+	// Hello returns the runs that a wrapper was launched for. An error with model.CodeNotFound means that the
 	// launch definitely does not exist. Any other error means that the leader did not respond.
-	Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
+	Hello(ctx context.Context, info model.WrapperInfo) ([]model.LaunchedRun, error)
 	// Start asks for permission (a grant) to start a command. An error means that the leader did not respond. The
 	// request may still have been committed.
-	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
+	Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error)
 	// Resume returns the state of a target to a wrapper that has reconnected. The leader first makes sure that its own
 	// state is up to date.
-	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
+	Resume(ctx context.Context, req model.ResumeRequest) (model.ResumeResponse, error)
 	// Report commits the wrappers' updates, and returns one response per report, in the same order. A problem with a
 	// single report appears in its response and never fails the whole call. After an error, the updates may or may not
 	// have been committed, so the gateway sends them again.
-	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
+	Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error)
 	// Lock records that a command could not start, because another run holds the job's lock on the machine.
-	Lock(ctx context.Context, refusal saltpeter.LockRefusal) error
+	Lock(ctx context.Context, refusal model.LockRefusal) error
 	// Heard tells the leader which targets have sent a heartbeat since the previous call.
-	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
+	Heard(ctx context.Context, refs []model.TargetRef) error
 	// ConfirmRunning reports to the leader which of those heartbeats said that the command is still running.
-	ConfirmRunning(ctx context.Context, refs []saltpeter.TargetRef) error
+	ConfirmRunning(ctx context.Context, refs []model.TargetRef) error
 }
 
 // LeaderContactFunc returns the time since this node last had contact with the leader. The second result is false if
@@ -46,7 +46,7 @@ type LeaderContactFunc func() (age time.Duration, known bool)
 // Verify returns nil if the token is valid for the launch. If it cannot decide yet, it returns an error that wraps
 // ErrTokenUnchecked. Any other error is a final rejection.
 type TokenVerifier interface {
-	Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error
+	Verify(ctx context.Context, launch model.LaunchID, token string) error
 }
 
 // ErrTokenUnchecked means that this node cannot check a wrapper's start token yet, because its copy of the replicated

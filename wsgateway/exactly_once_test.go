@@ -12,7 +12,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -39,7 +39,7 @@ func testExactlyOnceWithSeed(t *testing.T, seed uint64) {
 	var wg sync.WaitGroup
 	var executed sync.Map
 	for i := range 8 {
-		ref := saltpeter.TargetRef{Run: uint64(i + 1), Target: uint32(i)}
+		ref := model.TargetRef{Run: uint64(i + 1), Target: uint32(i)}
 		machine := fmt.Sprint("web-", i)
 		leader.addTarget(ref, testLaunch, machine)
 		for duplicate := range 2 { // simulate Salt publishing the launch twice
@@ -81,7 +81,7 @@ type fakeWrapper struct {
 	t        *testing.T
 	leader   *fakeLeader
 	gateways []*testGateway
-	ref      saltpeter.TargetRef
+	ref      model.TargetRef
 	machine  string
 	name     string
 	rng      *rand.Rand

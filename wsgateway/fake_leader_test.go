@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var errNoLeader = errors.New("no leader")
@@ -26,27 +26,27 @@ type fakeLeader struct {
 	beforeCommit func() // if set, every Report call runs it before committing
 	allowGaps    bool   // a gap in the sequence numbers does not fail the test
 
-	targets    map[saltpeter.TargetRef]*fakeTarget
-	heartbeats map[saltpeter.TargetRef]int
-	running    []saltpeter.TargetRef // as ConfirmRunning got them
+	targets    map[model.TargetRef]*fakeTarget
+	heartbeats map[model.TargetRef]int
+	running    []model.TargetRef // as ConfirmRunning got them
 	calls      map[string]int
 	updates    int
-	locks      []saltpeter.LockRefusal
-	hellos     []saltpeter.WrapperInfo
+	locks      []model.LockRefusal
+	hellos     []model.WrapperInfo
 }
 
 type fakeTarget struct {
-	launch      saltpeter.LaunchID
+	launch      model.LaunchID
 	machine     string
-	state       saltpeter.TargetState
-	nonce       saltpeter.Nonce
+	state       model.TargetState
+	nonce       model.Nonce
 	next        uint64
 	data        bytes.Buffer
 	skipped     uint64
 	done        bool
 	started     bool
 	kill        bool
-	result      saltpeter.Update
+	result      model.Update
 	remarks     []string
 	deleted     bool   // the replicated state no longer has the target
 	seqLimit    uint64 // updates with this sequence number or higher are not accepted; 0 means no limit
@@ -56,15 +56,15 @@ type fakeTarget struct {
 func newFakeLeader(t testing.TB) *fakeLeader {
 	return &fakeLeader{
 		t:          t,
-		targets:    map[saltpeter.TargetRef]*fakeTarget{},
-		heartbeats: map[saltpeter.TargetRef]int{},
+		targets:    map[model.TargetRef]*fakeTarget{},
+		heartbeats: map[model.TargetRef]int{},
 		calls:      map[string]int{},
 	}
 }
 
 // addTarget adds a target in the Launched state.
-func (l *fakeLeader) addTarget(ref saltpeter.TargetRef, launch saltpeter.LaunchID, machine string) *fakeTarget {
-	target := &fakeTarget{launch: launch, machine: machine, state: saltpeter.Launched, next: 1}
+func (l *fakeLeader) addTarget(ref model.TargetRef, launch model.LaunchID, machine string) *fakeTarget {
+	target := &fakeTarget{launch: launch, machine: machine, state: model.Launched, next: 1}
 	l.mu.Lock()
 	l.targets[ref] = target
 	l.mu.Unlock()
@@ -92,7 +92,7 @@ func (l *fakeLeader) setFault(f func(string) (bool, bool)) { l.mu.Lock(); l.faul
 func (l *fakeLeader) setBeforeCommit(f func())             { l.mu.Lock(); l.beforeCommit = f; l.mu.Unlock() }
 func (l *fakeLeader) setAllowGaps(allow bool)              { l.mu.Lock(); l.allowGaps = allow; l.mu.Unlock() }
 
-func (l *fakeLeader) heartbeatCount(ref saltpeter.TargetRef) int {
+func (l *fakeLeader) heartbeatCount(ref model.TargetRef) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.heartbeats[ref]
@@ -104,17 +104,17 @@ func (l *fakeLeader) callCount(op string) int {
 	return l.calls[op]
 }
 
-func (l *fakeLeader) Hello(_ context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+func (l *fakeLeader) Hello(_ context.Context, info model.WrapperInfo) ([]model.LaunchedRun, error) {
 	if commits, responds := l.beginCall("hello"); !commits || !responds {
 		return nil, errNoLeader
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hellos = append(l.hellos, info)
-	var runs []saltpeter.LaunchedRun
+	var runs []model.LaunchedRun
 	for ref, target := range l.targets {
 		if target.launch == info.Launch && target.machine == info.Machine {
-			runs = append(runs, saltpeter.LaunchedRun{
+			runs = append(runs, model.LaunchedRun{
 				Ref:         ref,
 				Run:         "job_1",
 				Job:         "job",
@@ -125,69 +125,69 @@ func (l *fakeLeader) Hello(_ context.Context, info saltpeter.WrapperInfo) ([]sal
 		}
 	}
 	if len(runs) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no such launch")
+		return nil, model.Errorf(model.CodeNotFound, "no such launch")
 	}
 	return runs, nil
 }
 
-func (l *fakeLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (l *fakeLeader) Start(_ context.Context, req model.GrantRequest) (model.GrantResponse, error) {
 	commits, responds := l.beginCall("start")
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var resp saltpeter.GrantResponse
+	var resp model.GrantResponse
 	if commits {
 		resp = l.applyStart(req)
 	}
 	if !commits || !responds {
-		return saltpeter.GrantResponse{}, errNoLeader
+		return model.GrantResponse{}, errNoLeader
 	}
 	return resp, nil
 }
 
-func (l *fakeLeader) applyStart(req saltpeter.GrantRequest) saltpeter.GrantResponse {
+func (l *fakeLeader) applyStart(req model.GrantRequest) model.GrantResponse {
 	target := l.targets[req.Ref]
 	switch {
 	case target == nil || target.deleted:
-		return saltpeter.GrantResponse{Refusal: "no such target"}
-	case target.state == saltpeter.Launched && !target.kill:
-		target.state, target.nonce = saltpeter.Granted, req.Nonce
-	case target.state == saltpeter.Granted && target.nonce == req.Nonce:
+		return model.GrantResponse{Refusal: "no such target"}
+	case target.state == model.Launched && !target.kill:
+		target.state, target.nonce = model.Granted, req.Nonce
+	case target.state == model.Granted && target.nonce == req.Nonce:
 		// The grant holder repeated its request, and gets the grant again.
 	default:
-		return saltpeter.GrantResponse{Refusal: "the target is " + target.state.String()}
+		return model.GrantResponse{Refusal: "the target is " + target.state.String()}
 	}
-	return saltpeter.GrantResponse{
+	return model.GrantResponse{
 		Granted: true,
 		Kill:    target.kill,
-		Spec:    &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+		Spec:    &model.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
 	}
 }
 
-func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+func (l *fakeLeader) Resume(_ context.Context, req model.ResumeRequest) (model.ResumeResponse, error) {
 	if commits, responds := l.beginCall("resume"); !commits || !responds {
-		return saltpeter.ResumeResponse{}, errNoLeader
+		return model.ResumeResponse{}, errNoLeader
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	target := l.targets[req.Ref]
 	if target == nil || target.deleted {
-		return saltpeter.ResumeResponse{Unknown: true}, nil
+		return model.ResumeResponse{Unknown: true}, nil
 	}
-	resp := saltpeter.ResumeResponse{State: target.state, Done: target.done}
-	if target.state >= saltpeter.Granted && target.nonce == req.Nonce {
+	resp := model.ResumeResponse{State: target.state, Done: target.done}
+	if target.state >= model.Granted && target.nonce == req.Nonce {
 		resp.Winner = true
 		resp.Machine = target.machine
 		resp.Next = target.next
 		resp.Kill = target.kill
-		if target.state == saltpeter.Granted {
-			resp.Spec = &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
+		if target.state == model.Granted {
+			resp.Spec = &model.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
 		}
 	}
 	return resp, nil
 }
 
 // Report applies the reports, unless an injected fault prevents the commit. A fault can also drop the response.
-func (l *fakeLeader) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (l *fakeLeader) Report(_ context.Context, reports []model.Report) ([]model.ReportResponse, error) {
 	l.mu.Lock()
 	beforeCommit := l.beforeCommit
 	l.mu.Unlock()
@@ -197,7 +197,7 @@ func (l *fakeLeader) Report(_ context.Context, reports []saltpeter.Report) ([]sa
 	commits, responds := l.beginCall("report")
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	responses := make([]saltpeter.ReportResponse, len(reports))
+	responses := make([]model.ReportResponse, len(reports))
 	if commits {
 		for i := range reports {
 			responses[i] = l.applyReport(&reports[i])
@@ -209,14 +209,14 @@ func (l *fakeLeader) Report(_ context.Context, reports []saltpeter.Report) ([]sa
 	return responses, nil
 }
 
-func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportResponse {
-	resp := saltpeter.ReportResponse{Ref: report.Ref}
+func (l *fakeLeader) applyReport(report *model.Report) model.ReportResponse {
+	resp := model.ReportResponse{Ref: report.Ref}
 	target := l.targets[report.Ref]
 	switch {
 	case target == nil || target.deleted:
 		resp.Refused = "unknown run"
 		return resp
-	case !target.done && (target.nonce != report.Nonce || target.nonce == saltpeter.Nonce{}):
+	case !target.done && (target.nonce != report.Nonce || target.nonce == model.Nonce{}):
 		resp.Refused = "not the winner"
 		return resp
 	}
@@ -227,7 +227,7 @@ func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportRespo
 		l.applyUpdate(target, &report.Updates[i])
 	}
 	if target.done {
-		target.nonce = saltpeter.Nonce{} // a finished target has no grant holder
+		target.nonce = model.Nonce{} // a finished target has no grant holder
 	}
 	resp.Later = target.deferOutput
 	resp.Next = target.next
@@ -237,7 +237,7 @@ func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportRespo
 	return resp
 }
 
-func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
+func (l *fakeLeader) applyUpdate(target *fakeTarget, update *model.Update) {
 	l.updates++
 	if hasSequenceNumber(update.Kind) {
 		if update.Seq > target.next && !l.allowGaps {
@@ -248,28 +248,28 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 		}
 		target.next = nextSeqAfterUpdate(update)
 	}
-	if target.state == saltpeter.Granted && (update.Kind == saltpeter.UpdateStarted || hasSequenceNumber(update.Kind)) {
-		target.state, target.started = saltpeter.Started, true
+	if target.state == model.Granted && (update.Kind == model.UpdateStarted || hasSequenceNumber(update.Kind)) {
+		target.state, target.started = model.Started, true
 	}
 	switch update.Kind {
-	case saltpeter.UpdateOutput:
+	case model.UpdateOutput:
 		target.data.Write(update.Data)
-	case saltpeter.UpdateSkip:
+	case model.UpdateSkip:
 		target.skipped += update.Skipped
-	case saltpeter.UpdateResult:
+	case model.UpdateResult:
 		target.done = true
 		target.result = *update
-		target.state = saltpeter.OK
-	case saltpeter.UpdateDeclined:
+		target.state = model.OK
+	case model.UpdateDeclined:
 		target.done = true
 		target.result = *update
-		target.state = saltpeter.NotStarted
-	case saltpeter.UpdateRemark:
+		target.state = model.NotStarted
+	case model.UpdateRemark:
 		target.remarks = append(target.remarks, update.Text)
 	}
 }
 
-func (l *fakeLeader) Lock(_ context.Context, refusal saltpeter.LockRefusal) error {
+func (l *fakeLeader) Lock(_ context.Context, refusal model.LockRefusal) error {
 	if commits, responds := l.beginCall("lock"); !commits || !responds {
 		return errNoLeader
 	}
@@ -279,7 +279,7 @@ func (l *fakeLeader) Lock(_ context.Context, refusal saltpeter.LockRefusal) erro
 	return nil
 }
 
-func (l *fakeLeader) Heard(_ context.Context, refs []saltpeter.TargetRef) error {
+func (l *fakeLeader) Heard(_ context.Context, refs []model.TargetRef) error {
 	if commits, responds := l.beginCall("heard"); !commits || !responds {
 		return errNoLeader
 	}
@@ -291,7 +291,7 @@ func (l *fakeLeader) Heard(_ context.Context, refs []saltpeter.TargetRef) error 
 	return nil
 }
 
-func (l *fakeLeader) ConfirmRunning(_ context.Context, refs []saltpeter.TargetRef) error {
+func (l *fakeLeader) ConfirmRunning(_ context.Context, refs []model.TargetRef) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.running = append(l.running, refs...)
@@ -299,14 +299,14 @@ func (l *fakeLeader) ConfirmRunning(_ context.Context, refs []saltpeter.TargetRe
 }
 
 // nextSeq returns the sequence number that the fake leader expects next for ref.
-func (l *fakeLeader) nextSeq(ref saltpeter.TargetRef) uint64 {
+func (l *fakeLeader) nextSeq(ref model.TargetRef) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.targets[ref].next
 }
 
 // withTarget calls f with the target's state while holding the lock.
-func (l *fakeLeader) withTarget(ref saltpeter.TargetRef, f func(*fakeTarget)) {
+func (l *fakeLeader) withTarget(ref model.TargetRef, f func(*fakeTarget)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(l.targets[ref])
@@ -351,8 +351,8 @@ func (m *mismatchingLeader) setMismatch(mismatch bool) {
 }
 
 func (m *mismatchingLeader) Report(
-	ctx context.Context, reports []saltpeter.Report,
-) ([]saltpeter.ReportResponse, error) {
+	ctx context.Context, reports []model.Report,
+) ([]model.ReportResponse, error) {
 	m.mu.Lock()
 	mismatch := m.mismatch
 	m.mu.Unlock()
@@ -370,17 +370,17 @@ type checkingLeader struct {
 	t testing.TB
 
 	mu          sync.Mutex
-	inFlight    map[saltpeter.TargetRef]int
+	inFlight    map[model.TargetRef]int
 	activeCalls int
 }
 
-func (c *checkingLeader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (c *checkingLeader) Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error) {
 	c.beginReport(reports)
 	defer c.endReport(reports)
 	return c.Leader.Report(ctx, reports)
 }
 
-func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
+func (c *checkingLeader) beginReport(reports []model.Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.activeCalls++
@@ -405,7 +405,7 @@ func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
 	}
 }
 
-func (c *checkingLeader) endReport(reports []saltpeter.Report) {
+func (c *checkingLeader) endReport(reports []model.Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.activeCalls--

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/ratelimit"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/ratelimit"
 )
 
 // These constants limit the rate of log messages about one misbehaving machine.
@@ -65,7 +65,7 @@ type Gateway struct {
 	sessions map[*session]struct{}
 	// targets holds the state of each target whose wrapper has asked for permission to start, or has resumed. A target
 	// can have several entries, one for each session that refers to it.
-	targets            map[saltpeter.TargetRef][]*sessionTargetState
+	targets            map[model.TargetRef][]*sessionTargetState
 	sessionsPerMachine map[string]int // the number of sessions, by machine name
 	checkRoundEnd      time.Time      // see reach.go
 	nextCheckAt        time.Time
@@ -85,7 +85,7 @@ func New(cfg Config) *Gateway {
 		newSessions:        make(chan *session),
 		handshakeSlots:     make(chan struct{}, limits.Handshakes),
 		sessions:           map[*session]struct{}{},
-		targets:            map[saltpeter.TargetRef][]*sessionTargetState{},
+		targets:            map[model.TargetRef][]*sessionTargetState{},
 		sessionsPerMachine: map[string]int{},
 	}
 	g.readBuffers.New = newReadBuffer

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -73,7 +73,7 @@ type heartbeatForwarder struct {
 
 	mu sync.Mutex
 	// isRunning has the targets that have sent a heartbeat since the last flush, and whether their commands ran.
-	isRunning map[saltpeter.TargetRef]bool
+	isRunning map[model.TargetRef]bool
 }
 
 func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *heartbeatForwarder {
@@ -82,11 +82,11 @@ func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *hear
 		limits:    limits,
 		log:       log,
 		added:     make(chan struct{}, 1),
-		isRunning: map[saltpeter.TargetRef]bool{},
+		isRunning: map[model.TargetRef]bool{},
 	}
 }
 
-func (h *heartbeatForwarder) add(ref saltpeter.TargetRef, isRunning bool) {
+func (h *heartbeatForwarder) add(ref model.TargetRef, isRunning bool) {
 	h.mu.Lock()
 	h.isRunning[ref] = isRunning
 	h.mu.Unlock()
@@ -115,7 +115,7 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	h.mu.Lock()
 	refs := slices.Collect(maps.Keys(h.isRunning))
-	running := slices.DeleteFunc(slices.Clone(refs), func(ref saltpeter.TargetRef) bool { return !h.isRunning[ref] })
+	running := slices.DeleteFunc(slices.Clone(refs), func(ref model.TargetRef) bool { return !h.isRunning[ref] })
 	clear(h.isRunning)
 	h.mu.Unlock()
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -72,7 +72,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 }
 
 // verifyToken checks the token that a wrapper was started with. The check times out after limits.Ask.
-func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
+func (s *session) verifyToken(ctx context.Context, launch model.LaunchID, token string) error {
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	return s.gateway.cfg.Tokens.Verify(ctx, launch, token)
@@ -84,23 +84,23 @@ func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
 		return nil, newProtocolViolation("unsupported protocol version")
 	}
 	info := parseWrapperInfo(msg)
-	if info == nil || len(msg.Nonce) != len(saltpeter.Nonce{}) {
+	if info == nil || len(msg.Nonce) != len(model.Nonce{}) {
 		return nil, newMalformedMessageError("hello without launch, machine or nonce")
 	}
 	if len(msg.Token) > maxTokenLen || len(msg.Text) > maxTextLen {
 		return nil, newMalformedMessageError("hello is too long")
 	}
 	info.Remark = msg.Text
-	return &wrapperIdentity{info: *info, nonce: saltpeter.Nonce(msg.Nonce)}, nil
+	return &wrapperIdentity{info: *info, nonce: model.Nonce(msg.Nonce)}, nil
 }
 
 // parseWrapperInfo extracts the fields that hello and resume messages share. It returns nil if they are invalid.
-func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
-	launch, err := saltpeter.ParseLaunchID(msg.Launch)
+func parseWrapperInfo(msg *wire.Message) *model.WrapperInfo {
+	launch, err := model.ParseLaunchID(msg.Launch)
 	if err != nil || !hasValidNames(msg) {
 		return nil
 	}
-	return &saltpeter.WrapperInfo{
+	return &model.WrapperInfo{
 		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build,
 		InitStart: msg.InitStart,
 	}
@@ -159,7 +159,7 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	defer cancel()
 	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
 	switch {
-	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNotFound:
+	case err != nil && model.CodeOf(err) == model.CodeNotFound:
 		return s.rejectHello("no such launch")
 	case err != nil:
 		s.gateway.log.Debug("no leader response to hello", "launch", s.wrapper.info.Launch.String(), "err", err)
@@ -178,7 +178,7 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunAssignments(runs)})
 }
 
-func toRunAssignments(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
+func toRunAssignments(runs []model.LaunchedRun) []wire.RunAssignment {
 	entries := make([]wire.RunAssignment, len(runs))
 	for i := range runs {
 		r := &runs[i]

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -13,14 +13,14 @@ func TestGatewayPassesOnEveryFieldOfHello(t *testing.T) {
 	hello := &wire.Message{
 		Launch: "20261123000000000000", Machine: "m", BootID: "b", Host: "h", Build: "v", InitStart: "1",
 	}
-	run := saltpeter.LaunchedRun{
-		Ref: saltpeter.TargetRef{Run: 1, Target: 2}, Run: "j_1", Job: "j", Lockfile: "/lock", AllowOverlap: true,
-		State: saltpeter.Launched, Heartbeat: time.Second, StartWindow: time.Minute, After: time.Second,
+	run := model.LaunchedRun{
+		Ref: model.TargetRef{Run: 1, Target: 2}, Run: "j_1", Job: "j", Lockfile: "/lock", AllowOverlap: true,
+		State: model.Launched, Heartbeat: time.Second, StartWindow: time.Minute, After: time.Second,
 	}
 	fields.AssertSet(t, run)
 
 	info := parseWrapperInfo(hello)
-	assignments := toRunAssignments([]saltpeter.LaunchedRun{run})
+	assignments := toRunAssignments([]model.LaunchedRun{run})
 
 	fields.AssertSet(t, info, "Remark") // a resume has none, so the caller adds it
 	fields.AssertSet(t, assignments[0])

@@ -14,7 +14,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -58,7 +58,7 @@ type fakeTokens struct{}
 
 var errBadToken = errors.New("bad token")
 
-func (fakeTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
+func (fakeTokens) Verify(_ context.Context, launch model.LaunchID, token string) error {
 	if token != "token of "+launch.String() {
 		return errBadToken
 	}
@@ -81,7 +81,7 @@ func startGateway(t testing.TB, leader Leader, configure func(*Config)) *testGat
 	cfg := Config{
 		Cluster:  clusterID,
 		Node:     "n1",
-		Leader:   &checkingLeader{Leader: leader, t: t, inFlight: map[saltpeter.TargetRef]int{}},
+		Leader:   &checkingLeader{Leader: leader, t: t, inFlight: map[model.TargetRef]int{}},
 		Tokens:   fakeTokens{},
 		Identity: TrustAllVerifier{},
 		Contact:  func() (time.Duration, bool) { return 42 * time.Millisecond, true },
@@ -268,8 +268,8 @@ func (c *testClient) expectClosed(code websocket.StatusCode) {
 }
 
 var (
-	testLaunch = saltpeter.LaunchIDAt(time.Date(2026, 11, 23, 12, 0, 0, 0, time.UTC))
-	testRef    = saltpeter.TargetRef{Run: 7, Target: 3}
+	testLaunch = model.LaunchIDAt(time.Date(2026, 11, 23, 12, 0, 0, 0, time.UTC))
+	testRef    = model.TargetRef{Run: 7, Target: 3}
 )
 
 func secretFor(wrapperName string) []byte {
@@ -277,9 +277,9 @@ func secretFor(wrapperName string) []byte {
 	return b[:]
 }
 
-func nonceFor(wrapperName string) saltpeter.Nonce { return sha256.Sum256(secretFor(wrapperName)) }
+func nonceFor(wrapperName string) model.Nonce { return sha256.Sum256(secretFor(wrapperName)) }
 
-func newHello(launch saltpeter.LaunchID, machine, wrapperName string) *wire.Message {
+func newHello(launch model.LaunchID, machine, wrapperName string) *wire.Message {
 	nonce := nonceFor(wrapperName)
 	return &wire.Message{
 		Type:    wire.TypeHello,
@@ -294,7 +294,7 @@ func newHello(launch saltpeter.LaunchID, machine, wrapperName string) *wire.Mess
 	}
 }
 
-func newResume(ref saltpeter.TargetRef, wrapperName string) *wire.Message {
+func newResume(ref model.TargetRef, wrapperName string) *wire.Message {
 	return &wire.Message{Type: wire.TypeResume, RunNum: ref.Run, Target: ref.Target, Secret: secretFor(wrapperName)}
 }
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -13,7 +13,7 @@ import (
 // with the permission.
 //
 // grace is the time between SIGTERM and SIGKILL, or 0 to use the job's setting.
-func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
+func (g *Gateway) Kill(ref model.TargetRef, grace time.Duration) {
 	g.mu.Lock()
 	targets := slices.Clone(g.targets[ref])
 	g.mu.Unlock()

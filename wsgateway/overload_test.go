@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -22,7 +22,7 @@ import (
 func dialMachines(gw *testGateway, leader *fakeLeader, run uint64, machines uint32) (clients []*testClient) {
 	for i := range machines {
 		name := fmt.Sprint("m", run, "-", i)
-		leader.addTarget(saltpeter.TargetRef{Run: run, Target: i}, testLaunch, name)
+		leader.addTarget(model.TargetRef{Run: run, Target: i}, testLaunch, name)
 		c := gw.mustDial()
 		c.send(newHello(testLaunch, name, "w"))
 		c.expectMessage(wire.TypeRuns)

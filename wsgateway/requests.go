@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -180,7 +180,7 @@ func (s *session) requestStartGrant(
 
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
-	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{
+	resp, err := s.gateway.cfg.Leader.Start(ctx, model.GrantRequest{
 		Sight: wrapper.info, // who is asking
 		Ref:   target.ref,
 		Nonce: wrapper.nonce,
@@ -207,7 +207,7 @@ func (s *session) requestStartGrant(
 
 	if !resp.Granted {
 		s.mu.Lock()
-		alreadyStarted := target.seenKinds[saltpeter.UpdateStarted]
+		alreadyStarted := target.seenKinds[model.UpdateStarted]
 		s.mu.Unlock()
 		// Another request may have got the grant while this one was in flight. Don't reject its running command.
 		if alreadyStarted {
@@ -219,7 +219,7 @@ func (s *session) requestStartGrant(
 
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
 	// A new grant is handled like a resume of a target whose command has not started yet.
-	granted := &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill}
+	granted := &model.ResumeResponse{State: model.Granted, Spec: resp.Spec, Kill: resp.Kill}
 	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.Ask, granted)
 }
 
@@ -229,16 +229,16 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if msg.RunNum == 0 || len(msg.Secret) < minSecretLen || len(msg.Secret) > maxSecretLen {
 		return newMalformedMessageError("resume without run or secret")
 	}
-	target, err := s.findOrAddTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
+	target, err := s.findOrAddTarget(msg.Run, model.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return err
 	}
 
 	// The leader identifies a wrapper by its nonce, which is the hash of its secret.
-	nonce := saltpeter.Nonce(sha256.Sum256(msg.Secret))
+	nonce := model.Nonce(sha256.Sum256(msg.Secret))
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
-	resp, err := s.gateway.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: target.ref, Nonce: nonce})
+	resp, err := s.gateway.cfg.Leader.Resume(ctx, model.ResumeRequest{Ref: target.ref, Nonce: nonce})
 	if err != nil {
 		// The peer may be a legitimate wrapper, so allow it enough time to repeat the request.
 		if err := s.resetAuthDeadline(); err != nil {
@@ -263,7 +263,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 }
 
 // respondToFailedResume responds to a wrapper that tried to resume a target without having permission to run it.
-func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpeter.ResumeResponse) error {
+func (s *session) respondToFailedResume(target *sessionTargetState, resp *model.ResumeResponse) error {
 	// Allow one failure for each run that a session may have.
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
@@ -278,7 +278,7 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 		// The wrapper may have run the command and missed the last ack. It isn't recognized, because the replicated
 		// state forgets the grant holder once the final update is committed.
 		return s.send(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: state, Done: true})
-	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
+	case resp.State == model.Waiting || resp.State == model.Launched:
 		// No wrapper has the grant yet, so this wrapper may still request it.
 		return s.send(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: state})
 	}
@@ -288,7 +288,7 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 // recordAndSendStartGrant records that this session's wrapper may run the target's command, and then tells the wrapper.
 // requestNum identifies the wrapper's request, and is echoed in the Ask field of a "grant" message.
 func (s *session) recordAndSendStartGrant(
-	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
+	target *sessionTargetState, nonce model.Nonce, requestNum uint32, resp *model.ResumeResponse,
 ) error {
 	// If the wrapper has reconnected, its older sessions give up the target. registerTarget returns their entries.
 	for _, other := range s.gateway.registerTarget(target) {
@@ -302,7 +302,7 @@ func (s *session) recordAndSendStartGrant(
 
 	// If the command has not started, send the grant.
 	kill := resp.Kill || target.killCommitted
-	notStartedYet := resp.State == saltpeter.Granted && resp.Spec != nil
+	notStartedYet := resp.State == model.Granted && resp.Spec != nil
 	if notStartedYet {
 		target.killSent = kill
 		return s.sendLocked(&wire.Message{
@@ -332,7 +332,7 @@ func (s *session) recordAndSendStartGrant(
 // recordGrantLocked records which wrapper has permission to run the target's command. The nonce identifies that
 // wrapper. expectedSeq is the sequence number of the wrapper's next update, or 0 if the permission is new. The caller
 // must hold s.mu.
-func (s *session) recordGrantLocked(target *sessionTargetState, nonce saltpeter.Nonce, expectedSeq uint64) {
+func (s *session) recordGrantLocked(target *sessionTargetState, nonce model.Nonce, expectedSeq uint64) {
 	// The batcher counts a queued target's pending updates as ready to send, unless earlier ones are still in flight.
 	countedAsReady := target.queued && target.inFlight == nil
 	pendingBytes := target.pendingBytes
@@ -368,7 +368,7 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 
 	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
-	err = s.gateway.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
+	err = s.gateway.cfg.Leader.Lock(ctx, model.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
 	if err != nil {
 		return s.retryAfterLeaderError(target, err)
 	}

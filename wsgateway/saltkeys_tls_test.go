@@ -12,8 +12,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
@@ -160,7 +160,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		defer leader.mu.Unlock()
 		return leader.targets[testRef].done
 	})
-	if got := leader.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
+	if got := leader.targets[testRef].result; got.Kind != model.UpdateResult || got.Code != 0 {
 		t.Errorf("result = %+v, want code 0", got)
 	}
 	await.True(t, "the wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })

@@ -12,7 +12,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -70,8 +70,8 @@ type session struct {
 
 // wrapperIdentity identifies a wrapper in requests to the leader.
 type wrapperIdentity struct {
-	info  saltpeter.WrapperInfo
-	nonce saltpeter.Nonce // the hash of a secret that only this wrapper knows
+	info  model.WrapperInfo
+	nonce model.Nonce // the hash of a secret that only this wrapper knows
 }
 
 // matches reports whether other has the same launch, machine and nonce.

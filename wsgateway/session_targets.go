@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -17,7 +17,7 @@ import (
 
 // findOrAddTarget returns the session's state for the given target, and creates that state if necessary. The ordinal
 // argument is the number that identifies the target in this session's messages.
-func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessionTargetState, error) {
+func (s *session) findOrAddTarget(ordinal int, ref model.TargetRef) (*sessionTargetState, error) {
 	s.mu.Lock()
 	pruned := s.pruneObsoleteTargets(ordinal, ref)
 	s.mu.Unlock()
@@ -56,7 +56,7 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 // a run on one machine. The method does nothing unless the session stays open between runs.
 //
 // Call it just before adding a new target, and pass that target's ordinal and ref. The caller must hold s.mu.
-func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
+func (s *session) pruneObsoleteTargets(ordinal int, ref model.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
 	}
@@ -106,18 +106,18 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	}
 
 	// A standby wrapper describes the target in full, because the session may not know it yet.
-	launch, err := saltpeter.ParseLaunchID(msg.Launch)
-	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
+	launch, err := model.ParseLaunchID(msg.Launch)
+	if err != nil || len(msg.Nonce) != len(model.Nonce{}) || len(msg.Text) > maxTextLen {
 		return nil, newMalformedMessageError("ask message has no valid launch or nonce")
 	}
-	target, err := s.findOrAddTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
+	target, err := s.findOrAddTarget(msg.Run, model.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return nil, err
 	}
 	standby.nextOrdinal = max(standby.nextOrdinal, msg.Run+1)
 
 	// A standby wrapper has a separate launch and nonce for each target.
-	info := saltpeter.WrapperInfo{
+	info := model.WrapperInfo{
 		Launch:    launch,
 		Machine:   standby.info.Machine,
 		BootID:    standby.info.BootID,
@@ -130,7 +130,7 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	target.requester = &wrapperIdentity{info: info, nonce: saltpeter.Nonce(msg.Nonce)}
+	target.requester = &wrapperIdentity{info: info, nonce: model.Nonce(msg.Nonce)}
 	return target, nil
 }
 
@@ -152,7 +152,7 @@ func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentit
 
 // releaseTargetToNewerSession makes this session give up a target after the target's wrapper has reconnected on a newer
 // session. It does nothing unless the wrapper with the given nonce has permission to run the target's command.
-func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
+func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce model.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
 		s.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -93,7 +93,7 @@ func TestResumeAfterRejectedHello(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state = saltpeter.Started
+			target.state = model.Started
 			target.nonce = nonceFor("a")
 			target.next = 5
 		})
@@ -112,7 +112,7 @@ func TestResumeAfterRejectedHello(t *testing.T) {
 // laggingTokens is the token verifier of a node that has not caught up with the leader.
 type laggingTokens struct{}
 
-func (laggingTokens) Verify(context.Context, saltpeter.LaunchID, string) error {
+func (laggingTokens) Verify(context.Context, model.LaunchID, string) error {
 	return ErrTokenUnchecked
 }
 
@@ -215,7 +215,7 @@ func TestResumeRetriesUntilLeaderReturns(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state = saltpeter.Started
+			target.state = model.Started
 			target.nonce = nonceFor("a")
 			target.next = 5
 		})
@@ -292,7 +292,7 @@ func TestSlowCommitsOfGrantsOverlap(t *testing.T) {
 		const runs, commitTime = 5, 6 * time.Second
 		leader := newFakeLeader(t)
 		for i := range uint64(runs) {
-			leader.addTarget(saltpeter.TargetRef{Run: i + 1}, testLaunch, "web-1")
+			leader.addTarget(model.TargetRef{Run: i + 1}, testLaunch, "web-1")
 		}
 		c := startGateway(t, leader, nil).mustDial()
 		c.send(newHello(testLaunch, "web-1", "a"))
@@ -330,7 +330,7 @@ func TestGrantRequiresLeaderResponse(t *testing.T) {
 		c.send(newResume(testRef, "a"))
 		c.expectMessage(wire.TypeRetry)
 		leader.setFault(nil)
-		leader.withTarget(testRef, func(target *fakeTarget) { target.state = saltpeter.Started })
+		leader.withTarget(testRef, func(target *fakeTarget) { target.state = model.Started })
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
 		if m := c.expectMessage(wire.TypeRefused); !m.Final {
 			t.Fatalf("rejection = %+v, want it final", m)
@@ -374,7 +374,7 @@ func TestResume(t *testing.T) {
 	secret := secretFor("a")
 	nonce := nonceFor("a")
 	for name, tc := range map[string]struct {
-		state          saltpeter.TargetState
+		state          model.TargetState
 		done           bool
 		deleted        bool
 		kill           bool
@@ -383,21 +383,21 @@ func TestResume(t *testing.T) {
 		rejectsUpdates bool // an update after the resume closes the session
 	}{
 		"started": {
-			state: saltpeter.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5},
+			state: model.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5},
 		},
 		"granted": {
-			state: saltpeter.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8},
+			state: model.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8},
 		},
 		"granted, killed": {
-			state: saltpeter.Granted,
+			state: model.Granted,
 			kill:  true,
 			want:  wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8, Kill: true},
 		},
 		"back after 253": {
-			state: saltpeter.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5},
+			state: model.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5},
 		},
 		"final update is known": {
-			state:          saltpeter.OK,
+			state:          model.OK,
 			done:           true,
 			want:           wire.Message{Type: wire.TypeResumed, State: "ok", Done: true},
 			rejectsUpdates: true,
@@ -406,24 +406,24 @@ func TestResume(t *testing.T) {
 			deleted: true, want: wire.Message{Type: wire.TypeResumed, State: "unknown"}, rejectsUpdates: true,
 		},
 		"launched": {
-			state:          saltpeter.Launched,
+			state:          model.Launched,
 			want:           wire.Message{Type: wire.TypeResumed, State: "launched"},
 			rejectsUpdates: true,
 		},
 		"nonce in place of it": {
-			state:          saltpeter.Started,
+			state:          model.Started,
 			request:        &wire.Message{Secret: nonce[:]},
 			want:           wire.Message{Type: wire.TypeRefused, Final: true},
 			rejectsUpdates: true,
 		},
 		"another secret": {
-			state:          saltpeter.Granted,
+			state:          model.Granted,
 			request:        &wire.Message{Secret: secretFor("b")},
 			want:           wire.Message{Type: wire.TypeRefused, Final: true},
 			rejectsUpdates: true,
 		},
 		"another's final state": {
-			state:          saltpeter.Killed,
+			state:          model.Killed,
 			request:        &wire.Message{Secret: secretFor("b")},
 			want:           wire.Message{Type: wire.TypeRefused, Final: true},
 			rejectsUpdates: true,
@@ -540,7 +540,7 @@ func TestMessageDuringRejectionOfUpdates(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				leader := newFakeLeaderWithTarget(t)
 				leader.withTarget(testRef, func(target *fakeTarget) {
-					target.state, target.nonce = saltpeter.Granted, nonceFor("a")
+					target.state, target.nonce = model.Granted, nonceFor("a")
 				})
 				c := startGateway(t, leader, nil).mustDial()
 				resume := newResume(testRef, "a")
@@ -565,7 +565,7 @@ func TestStartAfterResume(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state, target.nonce = saltpeter.Granted, nonceFor("a")
+			target.state, target.nonce = model.Granted, nonceFor("a")
 		})
 		c := startGateway(t, leader, nil).mustDial()
 		m := newResume(testRef, "a")
@@ -585,7 +585,7 @@ func TestDeclinedAfterRejection(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state, target.nonce = saltpeter.Lost, nonceFor("a")
+			target.state, target.nonce = model.Lost, nonceFor("a")
 		})
 		gw := startGateway(t, leader, nil)
 		for _, wrapperName := range []string{"b", "a"} {
@@ -607,9 +607,9 @@ func TestDeclinedAfterRejection(t *testing.T) {
 
 // The leader must learn why a command did not run: it was killed, or the machine runs it under another name.
 func TestDeclinedForwardsCause(t *testing.T) {
-	for want, m := range map[saltpeter.EndCause]wire.Message{
-		saltpeter.EndKill: {Type: wire.TypeDeclined, Code: 143, Cause: "kill", Text: "killed before it started"},
-		saltpeter.EndUnmatched: {
+	for want, m := range map[model.EndCause]wire.Message{
+		model.EndKill: {Type: wire.TypeDeclined, Code: 143, Cause: "kill", Text: "killed before it started"},
+		model.EndUnmatched: {
 			Type: wire.TypeDeclined, Code: 254, Unmatched: true, Text: "web-1 and web-2 are one machine",
 		},
 	} {
@@ -621,7 +621,7 @@ func TestDeclinedForwardsCause(t *testing.T) {
 				t.Fatalf("ack = %+v, want Ended", m)
 			}
 			leader.withTarget(testRef, func(target *fakeTarget) {
-				if target.result.Kind != saltpeter.UpdateDeclined || target.result.Cause != want ||
+				if target.result.Kind != model.UpdateDeclined || target.result.Cause != want ||
 					target.result.Code != m.Code {
 					t.Errorf("recorded result = %+v, want declined with the expected cause and code", target.result)
 				}
@@ -660,7 +660,7 @@ func TestKill(t *testing.T) {
 		runInBubble(t, func(t *testing.T) {
 			gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
 			c := gw.dialWithGrant("a")
-			gw.gateway.Kill(saltpeter.TargetRef{Run: 8}, time.Second)
+			gw.gateway.Kill(model.TargetRef{Run: 8}, time.Second)
 			c.expectNoMessage()
 			gw.gateway.Kill(testRef, 2*time.Second)
 			if m := c.expectMessage(wire.TypeKill); m.GraceMS != 2000 {
@@ -699,7 +699,7 @@ func TestKill(t *testing.T) {
 			leader := newFakeLeaderWithTarget(t)
 			gw := startGateway(t, leader, nil)
 			gw.dialWithGrant("a").disconnect()
-			leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.kill = saltpeter.Started, true })
+			leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.kill = model.Started, true })
 			for range 2 {
 				c := gw.mustDial()
 				c.send(newResume(testRef, "a"))

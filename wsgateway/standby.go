@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -31,10 +31,10 @@ type StandbyRegistry interface {
 // execute.
 type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
-	Sight() saltpeter.StandbyInfo
+	Sight() model.StandbyInfo
 	// Launch tells the wrapper to execute the given runs. It returns false if the wrapper definitely did not receive
 	// the message.
-	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
+	Launch(id model.LaunchID, runs []model.LaunchedRun) bool
 	// Renew restarts the wrapper's idle timeout.
 	Renew()
 }
@@ -56,7 +56,7 @@ const (
 // standbyWrapperSession holds the extra state of a session with a standby wrapper. It implements StandbyWrapper.
 type standbyWrapperSession struct {
 	session *session
-	info    saltpeter.StandbyInfo
+	info    model.StandbyInfo
 	// proof is the machine's signature of transcript. Both are kept so that the machine's key can be checked again.
 	proof      *wire.IdentityProof
 	transcript []byte
@@ -149,14 +149,14 @@ func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error 
 	return nil
 }
 
-func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
+func parseStandbyInfo(msg *wire.Message) (*model.StandbyInfo, error) {
 	switch {
 	case msg.Version != wire.Version:
 		return nil, newProtocolViolation("unsupported protocol version")
 	case !hasValidNames(msg) || len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
 		return nil, newMalformedMessageError("wait without machine, or too long")
 	}
-	return &saltpeter.StandbyInfo{
+	return &model.StandbyInfo{
 		Machine:   msg.Machine,
 		BootID:    msg.BootID,
 		InitStart: msg.InitStart,
@@ -168,10 +168,10 @@ func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 }
 
 // Sight returns the information that the wrapper sent about itself.
-func (sb *standbyWrapperSession) Sight() saltpeter.StandbyInfo { return sb.info }
+func (sb *standbyWrapperSession) Sight() model.StandbyInfo { return sb.info }
 
 // Launch sends the runs of a launch to the wrapper. It returns false if they were not sent.
-func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
+func (sb *standbyWrapperSession) Launch(id model.LaunchID, runs []model.LaunchedRun) bool {
 	if sb.keyRevoked.Load() || sb.timeSinceLastMessage() > maxStandbySilence {
 		return false
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -87,9 +87,9 @@ func startWithStandby(t *testing.T, leader Leader, configure func(*Config)) (*te
 }
 
 // newLaunchedRun returns a launch ID and a run for run number n.
-func newLaunchedRun(n int) (saltpeter.LaunchID, saltpeter.LaunchedRun) {
-	return testLaunch + saltpeter.LaunchID(n), saltpeter.LaunchedRun{
-		Ref:         saltpeter.TargetRef{Run: uint64(n), Target: 1},
+func newLaunchedRun(n int) (model.LaunchID, model.LaunchedRun) {
+	return testLaunch + model.LaunchID(n), model.LaunchedRun{
+		Ref:         model.TargetRef{Run: uint64(n), Target: 1},
 		Run:         fmt.Sprint("job_", n),
 		Job:         "job",
 		Heartbeat:   5 * time.Second,
@@ -130,7 +130,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 				num := 1 + round*runsPerRound + i
 				id, run := newLaunchedRun(num)
 				leader.addTarget(run.Ref, id, "web-1")
-				if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+				if !registry.wrappers[0].Launch(id, []model.LaunchedRun{run}) {
 					t.Fatalf("launch %d was not accepted", num)
 				}
 			}
@@ -172,7 +172,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 		if s := gw.gateway.Stats(); s.Targets > 2*runsPerRound {
 			t.Errorf("%d targets are still tracked, want at most two rounds' worth", s.Targets)
 		}
-		if target := leader.targets[saltpeter.TargetRef{Run: 7, Target: 1}]; target == nil || !target.done {
+		if target := leader.targets[model.TargetRef{Run: 7, Target: 1}]; target == nil || !target.done {
 			t.Errorf("target = %+v, want it done", target)
 		}
 	})
@@ -192,7 +192,7 @@ func TestStandbyDuplicateRequestAfterStart(t *testing.T) {
 		_, c, registry := startWithStandby(t, leader, nil)
 		id, run := newLaunchedRun(1)
 		target := leader.addTarget(run.Ref, id, "web-1")
-		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
+		registry.wrappers[0].Launch(id, []model.LaunchedRun{run})
 		first := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		second := *first
 		second.Ask = 2
@@ -217,7 +217,7 @@ func TestStandbyUnregistersOnDone(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		_, c, registry := startWithStandby(t, newFakeLeader(t), nil)
 		id, run := newLaunchedRun(1)
-		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
+		registry.wrappers[0].Launch(id, []model.LaunchedRun{run})
 		c.send(&wire.Message{Type: wire.TypeWait, Done: true})
 		c.expectMessage(wire.TypeLaunch) // the launch must precede the response to wait
 		c.expectMessage(wire.TypeRuns)
@@ -238,7 +238,7 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 		leader := newFakeLeader(t)
 		_, c, registry := startWithStandby(t, leader, nil)
 		id, run := newLaunchedRun(1)
-		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
+		registry.wrappers[0].Launch(id, []model.LaunchedRun{run})
 		m := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		m.Type, m.Text = wire.TypeLocked, "PID 7 has it"
 		c.send(m)
@@ -321,7 +321,7 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		launchAndStart := func(n int) {
 			launch, run := newLaunchedRun(n)
 			leader.addTarget(run.Ref, launch, "web-1")
-			registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run})
+			registry.wrappers[0].Launch(launch, []model.LaunchedRun{run})
 			c.send(newStandbyStart(c.expectMessage(wire.TypeLaunch), n))
 		}
 		launchAndStart(1)
@@ -334,13 +334,13 @@ func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
 		identity.mu.Unlock()
 		launch, run := newLaunchedRun(3) // this launch is in transit when the key is deleted
 		leader.addTarget(run.Ref, launch, "web-1")
-		registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run})
+		registry.wrappers[0].Launch(launch, []model.LaunchedRun{run})
 		fingerprint.Store("")
 		c.send(newStandbyStart(c.expectMessage(wire.TypeLaunch), 3))
 		if m := c.expectMessage(wire.TypeRefused); !m.Final || m.Run != 3 || callsBefore != 1 {
 			t.Errorf("rejection = %+v after %d key checks, want it final for run 3 after 1", m, callsBefore)
 		}
-		if launch, run := newLaunchedRun(4); registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run}) {
+		if launch, run := newLaunchedRun(4); registry.wrappers[0].Launch(launch, []model.LaunchedRun{run}) {
 			t.Error("a launch was dispatched to a machine without a key")
 		}
 		for n := 1; n <= 2; n++ {
@@ -360,12 +360,12 @@ func TestSilentStandbyGetsNoLaunch(t *testing.T) {
 		_, c, registry := startWithStandby(t, newFakeLeader(t), nil)
 		time.Sleep(maxStandbySilence + time.Second)
 		id, run := newLaunchedRun(1)
-		if registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+		if registry.wrappers[0].Launch(id, []model.LaunchedRun{run}) {
 			t.Error("a launch was dispatched to a silent wrapper")
 		}
 		c.send(&wire.Message{Type: wire.TypeBeat})
 		c.expectMessage(wire.TypeBeat)
-		if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+		if !registry.wrappers[0].Launch(id, []model.LaunchedRun{run}) {
 			t.Error("no launch was dispatched after the wrapper became active again")
 		}
 	})

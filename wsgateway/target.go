@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -21,25 +21,25 @@ type sessionTargetState struct {
 	ordinal int // the run's number on this session; see wire.Message.Run
 	// newestRequest is the wrapper's last request to start. It is nil once that has been answered.
 	newestRequest atomic.Pointer[startRequest]
-	ref           saltpeter.TargetRef
+	ref           model.TargetRef
 
 	// requester is the wrapper's identity for this target. It is set only for standby wrappers and wrappers that have
 	// resumed the run.
 	requester *wrapperIdentity
 
-	nonce        saltpeter.Nonce // identifies the wrapper to the leader
-	holdsGrant   bool            // the wrapper got permission to start (the grant), or resumed the run, on this session
-	superseded   bool            // updates are ignored: the wrapper has a newer session, or the leader rejected them
-	sessionEnded bool            // the wrapper has disconnected
-	finished     bool            // the final update is in the replicated state
+	nonce        model.Nonce // identifies the wrapper to the leader
+	holdsGrant   bool        // the wrapper got permission to start (the grant), or resumed the run, on this session
+	superseded   bool        // updates are ignored: the wrapper has a newer session, or the leader rejected them
+	sessionEnded bool        // the wrapper has disconnected
+	finished     bool        // the final update is in the replicated state
 
 	// nextSeq is the sequence number that the next numbered update must have.
 	nextSeq uint64
 	// pending holds the updates that are waiting to be sent to the leader, in order.
-	pending      []saltpeter.Update
+	pending      []model.Update
 	pendingBytes int64
 	// inFlight holds the updates that are being sent to the leader. They precede all pending updates.
-	inFlight []saltpeter.Update
+	inFlight []model.Update
 	// queued is true while the target is in the batcher's queue or has updates in flight.
 	queued bool
 	// waitingSince is when the oldest update that is not committed arrived, or could have arrived (see recordCommit).
@@ -47,7 +47,7 @@ type sessionTargetState struct {
 	// heldBackAt is when the last batch was committed, if the window then kept the wrapper from sending more.
 	heldBackAt time.Time
 	// seenKinds records which kinds of unnumbered update have arrived on this session.
-	seenKinds [saltpeter.UpdateSoftTimeout + 1]bool
+	seenKinds [model.UpdateSoftTimeout + 1]bool
 	// hasGap is true while the gateway is waiting for the wrapper to resend its updates, starting at nextSeq.
 	hasGap bool
 	// pausedUntil is set when the leader can't take more output for now. Numbered updates are dropped until then.
@@ -84,28 +84,28 @@ const (
 	reportOverhead = 64
 )
 
-func updateSize(update *saltpeter.Update) int64 {
+func updateSize(update *model.Update) int64 {
 	return int64(len(update.Data) + len(update.Text) + updateOverhead)
 }
 
-func totalSize(updates []saltpeter.Update) (size int64) {
+func totalSize(updates []model.Update) (size int64) {
 	for i := range updates {
 		size += updateSize(&updates[i])
 	}
 	return size
 }
 
-func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
-	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
+func hasSequenceNumber(kind model.UpdateKind) bool {
+	return kind == model.UpdateOutput || kind == model.UpdateSkip || kind == model.UpdateResult
 }
 
 // nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates advance the sequence by
 // one. An update that reports skipped output advances it by update.Covers.
-func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
+func nextSeqAfterUpdate(update *model.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
 // acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. It remembers accepted updates
 // in order to reject duplicates. When it rejects an update, it may schedule an ack or a resend request for the wrapper.
-func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) bool {
+func (t *sessionTargetState) acceptUpdateIfInSequence(update *model.Update) bool {
 	if t.superseded {
 		return false
 	}
@@ -153,8 +153,8 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 //
 // expectedSeq is the sequence number of the wrapper's next update. Pass 0 for a newly authorized wrapper.
 func (t *sessionTargetState) setAuthorizedWrapper(
-	nonce saltpeter.Nonce, expectedSeq uint64,
-) (dropped []saltpeter.Update) {
+	nonce model.Nonce, expectedSeq uint64,
+) (dropped []model.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}
@@ -172,7 +172,7 @@ func (t *sessionTargetState) setAuthorizedWrapper(
 
 // applyReportResponse handles the leader's response to the last updates that were sent. The response can make queued
 // updates useless, for example if the target has ended. Those updates are removed from the queue and returned.
-func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
+func (t *sessionTargetState) applyReportResponse(resp *model.ReportResponse) (dropped []model.Update) {
 	// nextAfterSent is the sequence number that the leader expects next if it accepted everything that was sent.
 	var nextAfterSent uint64
 	for i := range t.inFlight {
@@ -215,7 +215,7 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 
 // dropSequencedUpdates drops and returns the pending updates that have a sequence number. The wrapper can be asked to
 // resend those. Unnumbered updates stay pending.
-func (t *sessionTargetState) dropSequencedUpdates() (dropped []saltpeter.Update) {
+func (t *sessionTargetState) dropSequencedUpdates() (dropped []model.Update) {
 	for _, update := range t.dropPendingUpdates() {
 		if hasSequenceNumber(update.Kind) {
 			dropped = append(dropped, update)
@@ -227,7 +227,7 @@ func (t *sessionTargetState) dropSequencedUpdates() (dropped []saltpeter.Update)
 	return dropped
 }
 
-func (t *sessionTargetState) dropPendingUpdates() []saltpeter.Update {
+func (t *sessionTargetState) dropPendingUpdates() []model.Update {
 	dropped := t.pending
 	t.pending, t.pendingBytes = nil, 0
 	return dropped

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -18,7 +18,7 @@ import (
 // keyringTokens verifies start tokens with a keyring, as a real node does.
 type keyringTokens struct{ ring *keys.Keyring }
 
-func (r keyringTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
+func (r keyringTokens) Verify(_ context.Context, launch model.LaunchID, token string) error {
 	return r.ring.VerifyStartToken(token, 1, clusterID, launch.String())
 }
 

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -32,13 +32,13 @@ const (
 // handleOutputFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
 func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 	frame, err := wire.ParseFrame(data)
-	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxSkipSpan {
+	if err != nil || frame.Seq > model.MaxSeq || frame.Covers > model.MaxSkipSpan {
 		return newMalformedMessageError("frame is not understood")
 	}
-	update := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
+	update := model.Update{Kind: model.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
 	if frame.Kind == wire.FrameSkip {
-		update = saltpeter.Update{
-			Kind:     saltpeter.UpdateSkip,
+		update = model.Update{
+			Kind:     model.UpdateSkip,
 			Seq:      frame.Seq,
 			AtMillis: frame.AtMillis,
 			Covers:   frame.Covers,  // how many sequence numbers the skip uses up
@@ -52,38 +52,38 @@ func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error {
 	validCode := msg.Code >= 0 && msg.Code <= maxExitCode
 	validSignal := msg.Signal >= 0 && msg.Signal <= maxSignal
-	if !validCode || !validSignal || len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq {
+	if !validCode || !validSignal || len(msg.Text) > maxTextLen || msg.Seq > model.MaxSeq {
 		return newMalformedMessageError("a number or text is out of its range")
 	}
 
-	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
+	update := model.Update{AtMillis: msg.AtMillis, Text: msg.Text}
 	switch msg.Type {
 	case wire.TypeStarted:
-		update.Kind = saltpeter.UpdateStarted
+		update.Kind = model.UpdateStarted
 	case wire.TypeDeclined:
 		cause, ok := endCauses[msg.Cause]
 		if !ok {
 			return newMalformedMessageError("declined for an unknown cause")
 		}
 		if msg.Unmatched { // the machine already runs the command under another name
-			cause = saltpeter.EndUnmatched
+			cause = model.EndUnmatched
 		}
 		if msg.Repeated {
-			cause = saltpeter.EndRepeated
+			cause = model.EndRepeated
 		}
-		update.Kind = saltpeter.UpdateDeclined
+		update.Kind = model.UpdateDeclined
 		update.Code = msg.Code
 		update.Cause = cause
 	case wire.TypeRemark:
-		update.Kind = saltpeter.UpdateRemark
+		update.Kind = model.UpdateRemark
 	case wire.TypeSoftTimeout:
-		update.Kind = saltpeter.UpdateSoftTimeout
+		update.Kind = model.UpdateSoftTimeout
 	case wire.TypeResult:
 		cause, ok := endCauses[msg.Cause]
 		if !ok || msg.Seq == 0 {
 			return newMalformedMessageError("result without number or cause")
 		}
-		update.Kind = saltpeter.UpdateResult
+		update.Kind = model.UpdateResult
 		update.Seq = msg.Seq
 		update.Code = msg.Code
 		update.Signal = msg.Signal
@@ -93,16 +93,16 @@ func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error
 }
 
 // endCauses maps the values of wire.Message.Cause to their form in the replicated state.
-var endCauses = map[string]saltpeter.EndCause{
-	"":                saltpeter.EndExit,
-	wire.CauseExit:    saltpeter.EndExit,
-	wire.CauseTimeout: saltpeter.EndTimeout,
-	wire.CauseKill:    saltpeter.EndKill,
+var endCauses = map[string]model.EndCause{
+	"":                model.EndExit,
+	wire.CauseExit:    model.EndExit,
+	wire.CauseTimeout: model.EndTimeout,
+	wire.CauseKill:    model.EndKill,
 }
 
 // handleUpdate validates a wrapper's progress update and queues it for the leader. The ordinal argument identifies the
 // run within this session. The caller may reuse update.Data afterward, because the data is copied.
-func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
+func (s *session) handleUpdate(ctx context.Context, ordinal int, update *model.Update) error {
 	target := s.targetByOrdinal(ordinal)
 	if target == nil {
 		// A standby wrapper serves many runs, and its session forgets the old ones. Ignore a late update for those.
@@ -143,7 +143,7 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 }
 
 // authorizeUpdate reports whether this session may send the update for the target. The caller must hold s.mu.
-func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
+func (s *session) authorizeUpdate(target *sessionTargetState, update *model.Update) bool {
 	// A wrapper needs permission to start the command (the grant). A target is superseded if its wrapper has a newer
 	// session, or the leader has rejected its updates. Updates may still be in transit then, and are dropped later.
 	if target.holdsGrant || target.superseded {
@@ -154,7 +154,7 @@ func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.
 	// earlier connection, and been rejected after reconnecting. Its report then changes the outcome from "lost" (253)
 	// to "not started" (254).
 	sessionAccepted := s.runsSent
-	if update.Kind != saltpeter.UpdateDeclined || !sessionAccepted {
+	if update.Kind != model.UpdateDeclined || !sessionAccepted {
 		return false
 	}
 	wrapper := s.wrapperIdentityFor(target)
@@ -169,7 +169,7 @@ func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.
 }
 
 // queueUpdate adds a copy of update to the target's pending updates. The caller must hold s.mu.
-func (s *session) queueUpdate(target *sessionTargetState, update *saltpeter.Update, size int64) {
+func (s *session) queueUpdate(target *sessionTargetState, update *model.Update, size int64) {
 	update.Data = bytes.Clone(update.Data)
 	target.pending = append(target.pending, *update)
 	target.pendingBytes += size
@@ -229,7 +229,7 @@ func (s *session) requeueAfterFailedReport(target *sessionTargetState) {
 }
 
 // onReportResponse handles the leader's response to the updates that were sent for a target.
-func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.ReportResponse) {
+func (s *session) onReportResponse(target *sessionTargetState, resp *model.ReportResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -274,7 +274,7 @@ func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 // the updates are committed or dropped. The caller must hold s.mu.
 //
 // If the updates were counted as ready for the next batch, the caller must first call adjustReadyTotals.
-func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
+func (s *session) releaseUpdateQuota(updates []model.Update) {
 	if len(updates) == 0 {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -329,10 +329,10 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 		"empty frame": {websocket.MessageBinary, nil, websocket.StatusInvalidFramePayloadData},
 		"frame kind":  {websocket.MessageBinary, []byte{9, 0, 1, 0}, websocket.StatusInvalidFramePayloadData},
 		"number too big": {websocket.MessageBinary,
-			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Seq: saltpeter.MaxSeq + 1}),
+			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Seq: model.MaxSeq + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"covers too much": {websocket.MessageBinary,
-			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1}),
+			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: model.MaxSkipSpan + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"code": {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`),
 			websocket.StatusInvalidFramePayloadData},

@@ -3,7 +3,7 @@ package apitest
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A machine that is unreachable misses a scheduled run. If the job has the catch_up setting, it then waits for (awaits)
@@ -19,12 +19,12 @@ type pendingCatchUp struct {
 
 // AddRunAwaitingMachines adds a run that was due five hours ago, with the given machines marked as unreachable. Those
 // machines may still run the job late. Their deadline is the due time plus the job's CatchUp duration.
-func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter.Run {
+func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *model.Run {
 	tick := fromNow(-5 * time.Hour)
 	run := n.AddRun(job, tick, machines...)
 	for i := range machines {
-		n.UpdateTarget(run.Num, i, func(t *saltpeter.Target) {
-			t.State = saltpeter.Unreachable
+		n.UpdateTarget(run.Num, i, func(t *model.Target) {
+			t.State = model.Unreachable
 			t.EndedMillis = tick.Add(time.Minute).UnixMilli()
 		})
 	}
@@ -37,16 +37,16 @@ func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter
 
 // AddCatchUpRun adds a catch-up run: a late run on a machine that missed the given scheduled run. The new run is one
 // hour old and has succeeded.
-func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpeter.Run {
+func (n *Node) AddCatchUpRun(scheduled *model.Run, machine string) *model.Run {
 	run := n.AddRun(scheduled.Job, fromNow(-time.Hour), machine)
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+	n.UpdateRun(run.Num, func(r *model.Run) {
 		r.Tick = 0 // a catch-up run has no scheduled time
-		r.Cause = saltpeter.CauseCatchUp
+		r.Cause = model.CauseCatchUp
 		r.Parent = scheduled.ID
 		r.Machines = []string{machine}
 	})
-	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.OK
+	n.UpdateTarget(run.Num, 0, func(t *model.Target) {
+		t.State = model.OK
 		t.EndedMillis = fromNow(-59 * time.Minute).UnixMilli()
 	})
 	return run
@@ -54,13 +54,13 @@ func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpete
 
 // AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. Machine web-1 has the given state.
 // Machine web-2 was unreachable, and the run ignores it instead of counting it as failed.
-func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *saltpeter.Run {
+func (n *Node) AddRunIgnoringMachine(job string, state model.TargetState) *model.Run {
 	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
-	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = state })
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+	n.UpdateTarget(run.Num, 0, func(t *model.Target) { t.State = state })
+	n.UpdateRun(run.Num, func(r *model.Run) {
 		r.Ignored = 1
-		if state == saltpeter.OK {
-			r.State = saltpeter.RunOK
+		if state == model.OK {
+			r.State = model.RunOK
 		}
 	})
 	return run
@@ -80,7 +80,7 @@ func (n *Node) cancelCatchUp(runNum uint64) (wasWaiting bool) {
 }
 
 // AwaitedMachines returns the machines that may still catch up on the run, and their deadline in Unix milliseconds.
-func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]string, int64) {
+func (v *fakeStateView) AwaitedMachines(run *model.Run, nowMillis int64) ([]string, int64) {
 	awaited := v.awaited[run.Job]
 	if awaited.run == run.Num && nowMillis <= awaited.untilMillis {
 		return awaited.machines, awaited.untilMillis
@@ -90,7 +90,7 @@ func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]
 
 // CatchUpEndText explains why the job stopped waiting for the machines that missed the given run. This fake returns an
 // explanation only if the run was killed.
-func (v *fakeStateView) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
+func (v *fakeStateView) CatchUpEndText(run *model.Run, nowMillis int64) string {
 	machines, _ := v.AwaitedMachines(run, nowMillis)
 	if len(machines) == 0 && run.KilledBy != "" {
 		return run.KilledBy + " killed " + run.ID

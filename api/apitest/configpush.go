@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // PushConfig implements server.Node. It simulates uploading configuration files. If a file contains the word "broken",
 // it reports a configuration error. Otherwise it always reports the same changes.
-func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.ConfigPush) (api.ConfigPushed, error) {
+func (n *Node) PushConfig(_ context.Context, actor model.Actor, push api.ConfigPush) (api.ConfigPushed, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.ConfigPushed{}, err
 	}
@@ -21,7 +21,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 
 	isBroken := func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }
 	if i := slices.IndexFunc(push.Files, isBroken); i >= 0 {
-		out.Problems = []saltpeter.Problem{
+		out.Problems = []model.Problem{
 			{File: push.Files[i].Name, Line: 1, Col: 1, Level: "error", Message: "is broken", Hint: "mend it"},
 		}
 		return out, nil
@@ -34,7 +34,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		Changed:  []string{"backup_databases"},
 		Removed:  []string{"rotate_certs"},
 		Settings: true,
-		SettingChanges: []saltpeter.SettingChange{
+		SettingChanges: []model.SettingChange{
 			{Type: "channel", Name: "ops", Kind: "removed"}, {Type: "setting", Name: "history_age", Kind: "changed"},
 		},
 	}
@@ -56,7 +56,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	// The files must be based on the active revision. A dry run may leave the revision out.
 	skipRevisionCheck := push.DryRun && push.From == 0
 	if !skipRevisionCheck && push.From != out.Revision {
-		return out, saltpeter.Errorf(saltpeter.CodeConflict,
+		return out, model.Errorf(model.CodeConflict,
 			"revision %d is in force, and these files were made from revision %d", out.Revision, push.From)
 	}
 
@@ -75,7 +75,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 
 // UseFiles implements server.Node. It simulates switching from an uploaded configuration back to the node's own files,
 // and always reports the same changes.
-func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dryRun bool) (api.FilesRead, error) {
+func (n *Node) UseFiles(ctx context.Context, actor model.Actor, _ uint64, dryRun bool) (api.FilesRead, error) {
 	const force = false
 	result, err := n.Reload(ctx, actor, force)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
@@ -29,28 +29,28 @@ func (h jobHistory) AddRun(run contract.FinishedRun) {
 		h.n.MakePartial(num)
 	}
 	if len(run.Machines) == 0 {
-		h.n.EndRun(num, saltpeter.RunNoTargets, "")
+		h.n.EndRun(num, model.RunNoTargets, "")
 	}
 	for i, state := range run.States {
-		if state == saltpeter.NotStarted {
-			h.n.UpdateTarget(num, i, func(t *saltpeter.Target) { t.EndReason = saltpeter.ReasonNotMatched })
+		if state == model.NotStarted {
+			h.n.UpdateTarget(num, i, func(t *model.Target) { t.EndReason = model.ReasonNotMatched })
 		}
-		if state != saltpeter.Killed {
+		if state != model.Killed {
 			h.n.FinishTarget(num, i, state, 0)
 		}
 	}
-	if slices.Contains(run.States, saltpeter.Killed) {
-		if _, err := h.n.Kill(h.t.Context(), saltpeter.Actor{Name: "tester"}, num, nil); err != nil {
+	if slices.Contains(run.States, model.Killed) {
+		if _, err := h.n.Kill(h.t.Context(), model.Actor{Name: "tester"}, num, nil); err != nil {
 			h.t.Fatal(err)
 		}
 	}
 }
 
 func (h jobHistory) MarkKnown() bool {
-	return h.n.MarkKnown(h.t.Context(), saltpeter.Actor{}, "j", "", false) == nil
+	return h.n.MarkKnown(h.t.Context(), model.Actor{}, "j", "", false) == nil
 }
 
-func (h jobHistory) Status() (saltpeter.JobStatus, []saltpeter.OpenFailure) {
+func (h jobHistory) Status() (model.JobStatus, []model.OpenFailure) {
 	view := h.n.state.newSnapshot()
 	status, _ := view.Job("j")
 	return status, view.OpenFailures("j")

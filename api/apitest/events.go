@@ -1,12 +1,12 @@
 package apitest
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // AddEvents appends events to the change feed, the cluster's stream of events, and assigns their numbers.
-func (n *Node) AddEvents(events ...saltpeter.Event) {
+func (n *Node) AddEvents(events ...model.Event) {
 	n.updateState(func(state *fakeState) {
 		for _, e := range events {
 			e.Seq = uint64(len(state.events)) + 1
@@ -41,7 +41,7 @@ func (f fakeFeed) Bounds() (first, next uint64) {
 	return max(f.node.state.firstEvent, 1), uint64(len(f.node.state.events)) + 1
 }
 
-func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (f fakeFeed) Events(from uint64, yield func(model.Event) bool) error {
 	f.node.mu.Lock()
 	events := f.node.state.events
 	first := max(from, f.node.state.firstEvent, 1)

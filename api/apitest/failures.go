@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file opens and ends a job's failures as its runs end. contract.TestProblems checks it against the real state.
@@ -19,7 +19,7 @@ const (
 
 // failure is a job's open failure on one machine, or as a whole if the target's machine is empty.
 type failure struct {
-	target   saltpeter.Target
+	target   model.Target
 	firstRun uint64
 	streak   int
 }
@@ -28,7 +28,7 @@ type failure struct {
 type jobHealth struct {
 	open      map[string]failure // keyed by machine
 	streak    int                // number of failed starts in a row
-	statusRun *saltpeter.Run     // represents the job while it has no failure
+	statusRun *model.Run         // represents the job while it has no failure
 	isWaiting bool               // a start waits for its retry
 }
 
@@ -56,7 +56,7 @@ func (v *fakeStateView) replayRuns(job string) jobHealth {
 			h.streak = 0
 		}
 		isWhole := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-		isImprovement := h.statusRun == nil || (h.statusRun.State != saltpeter.RunOK && r.State == saltpeter.RunOK)
+		isImprovement := h.statusRun == nil || (h.statusRun.State != model.RunOK && r.State == model.RunOK)
 		if isWhole || isImprovement || len(failed) > 0 {
 			h.statusRun = r
 		}
@@ -64,11 +64,11 @@ func (v *fakeStateView) replayRuns(job string) jobHealth {
 	return h
 }
 
-func (h *jobHealth) endFailures(r *saltpeter.Run, targets []saltpeter.Target) {
+func (h *jobHealth) endFailures(r *model.Run, targets []model.Target) {
 	if len(h.open) == 0 || r.Counts.Counted() == 0 {
 		return
 	}
-	states := make(map[string]saltpeter.TargetState, len(targets))
+	states := make(map[string]model.TargetState, len(targets))
 	for i := range targets {
 		states[targets[i].Machine] = targets[i].State
 	}
@@ -76,36 +76,36 @@ func (h *jobHealth) endFailures(r *saltpeter.Run, targets []saltpeter.Target) {
 		state, isTarget := states[machine]
 		switch {
 		case len(r.Machines) > 0:
-			return state == saltpeter.OK
+			return state == model.OK
 		case machine == "":
-			return r.State != saltpeter.RunKilled
-		case state == saltpeter.Unreachable:
-			return r.State == saltpeter.RunOK && f.target.State == saltpeter.Unreachable
+			return r.State != model.RunKilled
+		case state == model.Unreachable:
+			return r.State == model.RunOK && f.target.State == model.Unreachable
 		case state.IsUnsuccessful():
-			return r.State == saltpeter.RunOK // the job's thresholds tolerate it
+			return r.State == model.RunOK // the job's thresholds tolerate it
 		default:
-			return !isTarget || state != saltpeter.Overlapping
+			return !isTarget || state != model.Overlapping
 		}
 	})
 }
 
 // failedTargets returns the results of r that count against its job.
-func failedTargets(r *saltpeter.Run, targets []saltpeter.Target) (failed []saltpeter.Target) {
+func failedTargets(r *model.Run, targets []model.Target) (failed []model.Target) {
 	if !r.FailsJob() {
 		return nil
 	}
 	if r.Counts.Counted() == 0 {
-		return []saltpeter.Target{{Ref: saltpeter.TargetRef{Run: r.Num}, State: saltpeter.NotStarted}}
+		return []model.Target{{Ref: model.TargetRef{Run: r.Num}, State: model.NotStarted}}
 	}
 	for _, t := range targets {
-		if r.CountsAsFailure(t.State) && t.EndReason != saltpeter.ReasonNotMatched {
+		if r.CountsAsFailure(t.State) && t.EndReason != model.ReasonNotMatched {
 			failed = append(failed, t)
 		}
 	}
 	return failed
 }
 
-func (h *jobHealth) openFailures(failed []saltpeter.Target) {
+func (h *jobHealth) openFailures(failed []model.Target) {
 	if len(failed) > 0 {
 		h.streak++
 	}
@@ -121,7 +121,7 @@ func (h *jobHealth) openFailures(failed []saltpeter.Target) {
 }
 
 // addFailuresToStatus fills in the fields of a job's status that describe its open failures.
-func (v *fakeStateView) addFailuresToStatus(j *saltpeter.JobStatus) {
+func (v *fakeStateView) addFailuresToStatus(j *model.JobStatus) {
 	if j.FailsOn != nil {
 		panic("apitest: FailsOn follows from the job's runs; add them, set Problems too, or call UseRules5")
 	}
@@ -137,15 +137,15 @@ func (v *fakeStateView) addFailuresToStatus(j *saltpeter.JobStatus) {
 	machines := slices.Sorted(maps.Keys(h.open))
 	markedRun, hasMarkedRun := v.markedRuns[j.Job.Name] // a mark that was set with AddJob covers all runs
 	var newestRun uint64
-	var failed, canceled []saltpeter.ProblemMachine
+	var failed, canceled []model.ProblemMachine
 	for _, name := range machines {
 		t := h.open[name].target
 		newestRun = max(newestRun, t.Ref.Run)
 		if hasMarkedRun && h.open[name].firstRun > markedRun {
 			j.Known = nil
 		}
-		machine := saltpeter.ProblemMachine{Name: name, Ref: t.Ref, State: t.State, Code: t.Code}
-		if t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled {
+		machine := model.ProblemMachine{Name: name, Ref: t.Ref, State: t.State, Code: t.Code}
+		if t.State == model.NotStarted && t.EndReason == model.ReasonCanceled {
 			canceled = append(canceled, machine)
 		} else if name != "" {
 			failed = append(failed, machine)
@@ -155,8 +155,8 @@ func (v *fakeStateView) addFailuresToStatus(j *saltpeter.JobStatus) {
 	all := slices.Concat(failed, canceled)
 	j.LastEnd, _ = v.Run(newestRun)
 	j.FailsOn = machines[:min(len(machines), maxFailingMachines)]
-	j.Problems = []saltpeter.JobProblem{{
-		Kind:     saltpeter.AlertFailed,
+	j.Problems = []model.JobProblem{{
+		Kind:     model.AlertFailed,
 		Run:      j.LastEnd.ID,
 		Count:    len(all),
 		Machines: all[:min(len(all), maxListedMachines)],
@@ -165,14 +165,14 @@ func (v *fakeStateView) addFailuresToStatus(j *saltpeter.JobStatus) {
 	}}
 }
 
-func (v *fakeStateView) OpenFailures(job string) (failures []saltpeter.OpenFailure) {
+func (v *fakeStateView) OpenFailures(job string) (failures []model.OpenFailure) {
 	if !v.derivesProblems(job) {
 		return v.declaredFailures(job)
 	}
 	open := v.replayRuns(job).open
 	for _, machine := range slices.Sorted(maps.Keys(open)) {
 		f := open[machine]
-		failures = append(failures, saltpeter.OpenFailure{
+		failures = append(failures, model.OpenFailure{
 			Machine: machine, Run: f.target.Ref.Run, State: f.target.State, Streak: f.streak,
 		})
 	}

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fixedNow is the time that every Node's clock returns.
@@ -27,7 +27,7 @@ type Node struct {
 	status      summary.NodeStatus
 	injectedErr error             // returned by consistent reads and by all writes
 	runIDByKey  map[string]string // IDs of manual runs, keyed by idempotency key
-	actors      []saltpeter.Actor // who made each write
+	actors      []model.Actor     // who made each write
 }
 
 // fakeState is the fake node's replicated state.
@@ -35,32 +35,32 @@ type fakeState struct {
 	isNewCluster bool
 	usesRules5   bool
 	index        uint64
-	settings     saltpeter.Settings
-	revision     saltpeter.Revision
-	history      []saltpeter.PastRevision
-	jobs         map[string]saltpeter.JobStatus
-	runs         []*saltpeter.Run // indexed by run number minus 1
-	targets      map[uint64][]saltpeter.Target
-	outputs      map[saltpeter.TargetRef]*storedOutput
-	skips        map[string][]saltpeter.Skip
-	windows      []saltpeter.Window
+	settings     model.Settings
+	revision     model.Revision
+	history      []model.PastRevision
+	jobs         map[string]model.JobStatus
+	runs         []*model.Run // indexed by run number minus 1
+	targets      map[uint64][]model.Target
+	outputs      map[model.TargetRef]*storedOutput
+	skips        map[string][]model.Skip
+	windows      []model.Window
 	markedRuns   map[string]uint64 // each job's newest failed run at the time of its last mark
 
-	planned    map[string]saltpeter.PlannedStart // keyed by ID
-	plansByKey map[string]saltpeter.PlannedStart // planned starts as first requested, keyed by idempotency key
-	awaited    map[string]pendingCatchUp         // machines that may still run late, keyed by job
+	planned    map[string]model.PlannedStart // keyed by ID
+	plansByKey map[string]model.PlannedStart // planned starts as first requested, keyed by idempotency key
+	awaited    map[string]pendingCatchUp     // machines that may still run late, keyed by job
 
-	resources   []saltpeter.ResourceUse
+	resources   []model.ResourceUse
 	waitReasons map[uint64]string // keyed by run number
 
-	readers      []saltpeter.FeedReader
-	alerts       []saltpeter.JobAlert
-	alertEvents  []saltpeter.Event
-	droppedEarly uint64            // number of runs deleted to meet the size limits
-	events       []saltpeter.Event // indexed by event number minus 1
-	firstEvent   uint64            // events with lower numbers count as dropped
+	readers      []model.FeedReader
+	alerts       []model.JobAlert
+	alertEvents  []model.Event
+	droppedEarly uint64        // number of runs deleted to meet the size limits
+	events       []model.Event // indexed by event number minus 1
+	firstEvent   uint64        // events with lower numbers count as dropped
 	epoch        uint64
-	tokens       []saltpeter.Token
+	tokens       []model.Token
 }
 
 // New returns the leader of a single-node cluster that has no jobs and requires no authentication. It follows the
@@ -75,26 +75,26 @@ func New() *Node {
 }
 
 func initialState() fakeState {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.Auth = "none"
-	settings.Launcher = saltpeter.LauncherLocal
+	settings.Launcher = model.LauncherLocal
 	return fakeState{
 		index:    1,
 		epoch:    1,
 		settings: settings,
-		revision: saltpeter.Revision{
+		revision: model.Revision{
 			Number:      7,
 			Millis:      fromNow(-2 * time.Hour).UnixMilli(),
 			Actor:       "sp-1",
 			FilesDigest: "9f2c",
 		},
-		jobs:       map[string]saltpeter.JobStatus{},
-		targets:    map[uint64][]saltpeter.Target{},
-		outputs:    map[saltpeter.TargetRef]*storedOutput{},
-		skips:      map[string][]saltpeter.Skip{},
+		jobs:       map[string]model.JobStatus{},
+		targets:    map[uint64][]model.Target{},
+		outputs:    map[model.TargetRef]*storedOutput{},
+		skips:      map[string][]model.Skip{},
 		markedRuns: map[string]uint64{},
-		planned:    map[string]saltpeter.PlannedStart{},
-		plansByKey: map[string]saltpeter.PlannedStart{},
+		planned:    map[string]model.PlannedStart{},
+		plansByKey: map[string]model.PlannedStart{},
 		awaited:    map[string]pendingCatchUp{},
 	}
 }
@@ -139,15 +139,15 @@ func (n *Node) updateState(f func(*fakeState)) {
 }
 
 // Configure applies f to the active settings.
-func (n *Node) Configure(f func(*saltpeter.Settings)) {
+func (n *Node) Configure(f func(*model.Settings)) {
 	n.updateState(func(state *fakeState) { f(&state.settings) })
 }
 
 // ClearConfig removes the configuration, so that the node looks as if it had just started.
 func (n *Node) ClearConfig() {
 	n.updateState(func(state *fakeState) {
-		state.settings = saltpeter.DefaultSettings()
-		state.revision = saltpeter.Revision{}
+		state.settings = model.DefaultSettings()
+		state.revision = model.Revision{}
 	})
 }
 
@@ -167,7 +167,7 @@ func (n *Node) InjectError(err error) {
 }
 
 // Actors returns who made each write request so far, in order.
-func (n *Node) Actors() []saltpeter.Actor {
+func (n *Node) Actors() []model.Actor {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.actors)
@@ -175,22 +175,22 @@ func (n *Node) Actors() []saltpeter.Actor {
 
 // AddJob adds an hourly job. If f is not nil, it can modify the job before it is added. The job's failures
 // follow from its runs, unless f sets Problems.
-func (n *Node) AddJob(name string, f func(*saltpeter.JobStatus)) {
-	job := &saltpeter.Job{
+func (n *Node) AddJob(name string, f func(*model.JobStatus)) {
+	job := &model.Job{
 		Name:         name,
 		Group:        "main",
 		Command:      "true",
 		Targets:      []string{"*"},
 		TargetType:   "glob",
 		UseWrapper:   true,
-		Schedule:     saltpeter.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Schedule:     model.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		KillGrace:    10 * time.Second,
 		MisfireGrace: time.Minute,
 		OutputLimit:  1 << 20,
-		Start:        saltpeter.StartClaim,
+		Start:        model.StartClaim,
 		Source:       "main.yaml:1",
 	}
-	status := saltpeter.JobStatus{Job: job, Digest: saltpeter.DigestOf([]byte(name)), Revision: 7}
+	status := model.JobStatus{Job: job, Digest: model.DigestOf([]byte(name)), Revision: 7}
 	if f != nil {
 		f(&status)
 	}
@@ -203,18 +203,18 @@ func (n *Node) RemoveJob(name string) {
 }
 
 // AddSkips adds records of skipped starts to the job's history.
-func (n *Node) AddSkips(job string, skips ...saltpeter.Skip) {
+func (n *Node) AddSkips(job string, skips ...model.Skip) {
 	n.updateState(func(state *fakeState) { state.skips[job] = append(state.skips[job], skips...) })
 }
 
 // SetReaders sets the destinations of the cluster's events, such as notification channels, with their delivery
 // progress.
-func (n *Node) SetReaders(readers ...saltpeter.FeedReader) {
+func (n *Node) SetReaders(readers ...model.FeedReader) {
 	n.updateState(func(state *fakeState) { state.readers = readers })
 }
 
 // SetAlerts sets the open alerts, and the recent events that caused notifications.
-func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
+func (n *Node) SetAlerts(alerts []model.JobAlert, events ...model.Event) {
 	n.updateState(func(state *fakeState) {
 		state.alerts = alerts
 		state.alertEvents = events
@@ -249,7 +249,7 @@ func (n *Node) Status(context.Context) summary.NodeStatus {
 }
 
 // Source implements server.Node. It returns where the job is defined, such as "main.yaml:1".
-func (n *Node) Source(job string, _ saltpeter.Digest) string {
+func (n *Node) Source(job string, _ model.Digest) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state.jobs[job].Job.Source

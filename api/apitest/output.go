@@ -5,20 +5,20 @@ import (
 	"io"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 type storedOutput struct {
 	data []byte
-	gaps []saltpeter.OutputGap
+	gaps []model.OutputGap
 }
 
 // AppendOutput appends data to the output of the machine at the given position in a run.
 func (n *Node) AppendOutput(runNum uint64, position int, data []byte) {
-	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
+	n.UpdateTarget(runNum, position, func(t *model.Target) { t.Stored += uint64(len(data)) })
 	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
+		out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
 		out.data = append(out.data, data...)
 	})
 }
@@ -26,10 +26,10 @@ func (n *Node) AppendOutput(runNum uint64, position int, data []byte) {
 // AddOutputGap records that some bytes are missing at the current end of a machine's output. The machine is identified
 // by its position in the run.
 func (n *Node) AddOutputGap(runNum uint64, position int, bytes uint64) {
-	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) { t.LeftOut += bytes })
+	n.UpdateTarget(runNum, position, func(t *model.Target) { t.LeftOut += bytes })
 	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
-		out.gaps = append(out.gaps, saltpeter.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
+		out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
+		out.gaps = append(out.gaps, model.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
 	})
 }
 
@@ -37,7 +37,7 @@ func (n *Node) AddOutputGap(runNum uint64, position int, bytes uint64) {
 // backup. Otherwise it appears to have been deleted to free space.
 func (n *Node) DropOutput(runNum uint64, notRestored bool) {
 	var machines int
-	n.UpdateRun(runNum, func(r *saltpeter.Run) {
+	n.UpdateRun(runNum, func(r *model.Run) {
 		r.OutputDropped = true
 		r.OutputNotRestored = notRestored
 		machines = r.Counts.Total()
@@ -45,28 +45,28 @@ func (n *Node) DropOutput(runNum uint64, notRestored bool) {
 
 	// Replace each machine's output with one gap of the same size.
 	for position := range machines {
-		gap := saltpeter.OutputGap{Dropped: true, NotRestored: notRestored}
-		n.UpdateTarget(runNum, position, func(t *saltpeter.Target) {
+		gap := model.OutputGap{Dropped: true, NotRestored: notRestored}
+		n.UpdateTarget(runNum, position, func(t *model.Target) {
 			t.LeftOut += t.Stored
 			t.Stored = 0
 			gap.Bytes = t.LeftOut
 		})
 		n.updateState(func(state *fakeState) {
-			out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
+			out := state.outputs[model.TargetRef{Run: runNum, Target: uint32(position)}]
 			out.data, out.gaps = nil, nil
 			if gap.Bytes > 0 {
-				out.gaps = []saltpeter.OutputGap{gap}
+				out.gaps = []model.OutputGap{gap}
 			}
 		})
 	}
 }
 
 // Output implements server.Node. It returns a reader for one machine's output, which also sees later additions.
-func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (n *Node) Output(_ context.Context, ref model.TargetRef) (summary.Output, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.state.outputs[ref] == nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no output of run %d, target %d", ref.Run, ref.Target)
+		return nil, model.Errorf(model.CodeNotFound, "no output of run %d, target %d", ref.Run, ref.Target)
 	}
 	return &outputReader{n, ref}, nil
 }
@@ -74,7 +74,7 @@ func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Outpu
 // outputReader implements summary.Output for one machine's output in a run.
 type outputReader struct {
 	node *Node
-	ref  saltpeter.TargetRef
+	ref  model.TargetRef
 }
 
 func (r *outputReader) ReadAt(p []byte, off int64) (int, error) {
@@ -97,7 +97,7 @@ func (r *outputReader) Size() int64 {
 	return int64(len(r.node.state.outputs[r.ref].data))
 }
 
-func (r *outputReader) Gaps() []saltpeter.OutputGap {
+func (r *outputReader) Gaps() []model.OutputGap {
 	r.node.mu.Lock()
 	defer r.node.mu.Unlock()
 	return slices.Clone(r.node.state.outputs[r.ref].gaps)

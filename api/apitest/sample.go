@@ -3,9 +3,9 @@ package apitest
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // SampleNode returns a node with a fixed set of sample data, for tests that compare screens or responses with golden
@@ -29,7 +29,7 @@ func SampleNode() *Node {
 }
 
 func (n *Node) addSampleJobs() {
-	n.AddJob("backup_databases", func(s *saltpeter.JobStatus) {
+	n.AddJob("backup_databases", func(s *model.JobStatus) {
 		s.Job.Group = "db"
 		s.Job.Command = "/usr/local/bin/backup --all"
 		s.Job.User = "backup"
@@ -39,25 +39,25 @@ func (n *Node) addSampleJobs() {
 		s.Job.Targets = []string{"db07", "db19", "db33"}
 		s.Job.TargetType = "list"
 		s.Job.Env = map[string]string{"MODE": "full"}
-		s.Job.Batch = saltpeter.Batch{Size: 50, Percent: true}
+		s.Job.Batch = model.Batch{Size: 50, Percent: true}
 		s.Job.Written = []byte(`{"hour":2,"min":0}`)
 		s.Skipped = 12
 	})
 
-	n.AddJob("cache/warm ☃ 100%", func(s *saltpeter.JobStatus) {
+	n.AddJob("cache/warm ☃ 100%", func(s *model.JobStatus) {
 		s.Job.Schedule.Sec = "*/10"
 		s.Job.Schedule.Min = "*"
 	})
 
-	pause := saltpeter.Window{
-		Scope:      saltpeter.ScopeJob,
+	pause := model.Window{
+		Scope:      model.ScopeJob,
 		Name:       "rotate_certs",
 		Pause:      true,
 		FromMillis: fromNow(-time.Hour).UnixMilli(),
 		Actor:      "mira",
 		Reason:     "CA moves",
 	}
-	n.AddJob("rotate_certs", func(s *saltpeter.JobStatus) {
+	n.AddJob("rotate_certs", func(s *model.JobStatus) {
 		s.Job.Group = "infra"
 		s.Job.Schedule.Year = "2020" // in the past, so the job is never due
 		s.Paused = &pause
@@ -66,8 +66,8 @@ func (n *Node) addSampleJobs() {
 }
 
 func (n *Node) addSampleWindow() {
-	n.AddWindow(saltpeter.Window{
-		Scope:      saltpeter.ScopeMachine,
+	n.AddWindow(model.Window{
+		Scope:      model.ScopeMachine,
 		Name:       "server01",
 		File:       true,
 		FromMillis: fixedNow.Add(-2 * time.Hour).UnixMilli(),
@@ -77,15 +77,15 @@ func (n *Node) addSampleWindow() {
 
 func (n *Node) addSampleSkips() {
 	n.AddSkips("backup_databases",
-		saltpeter.Skip{
-			Reason: saltpeter.SkipMaintenance,
+		model.Skip{
+			Reason: model.SkipMaintenance,
 			First:  fromNow(-30 * time.Hour).Unix(),
 			Last:   fromNow(-26 * time.Hour).Unix(),
 			Count:  9,
 			Detail: "all, by mira",
 		},
-		saltpeter.Skip{
-			Reason: saltpeter.SkipOverlap,
+		model.Skip{
+			Reason: model.SkipOverlap,
 			First:  fromNow(-3 * time.Hour).Unix(),
 			Last:   fromNow(-time.Hour).Unix(),
 			Count:  3,
@@ -97,7 +97,7 @@ func (n *Node) addSampleRuns() {
 	// An old run that succeeded.
 	start := fromNow(-29 * time.Hour)
 	old := n.AddRun("backup_databases", start, "db07")
-	n.UpdateTarget(old.Num, 0, finishAs(saltpeter.OK, 0, start, time.Minute))
+	n.UpdateTarget(old.Num, 0, finishAs(model.OK, 0, start, time.Minute))
 
 	// A run that succeeded on one machine, failed on the second, and did not reach the third.
 	const db07, db19, db33 = 0, 1, 2 // positions in the run
@@ -106,10 +106,10 @@ func (n *Node) addSampleRuns() {
 	n.AppendOutput(failed.Num, db07, []byte("dumping users\ndone\n"))
 	n.AppendOutput(failed.Num, db19, []byte("tar: No space left on device\n"))
 	n.AddOutputGap(failed.Num, db19, 3<<20)
-	n.UpdateTarget(failed.Num, db07, finishAs(saltpeter.OK, 0, start, 42*time.Second))
-	n.UpdateTarget(failed.Num, db19, finishAs(saltpeter.Failed, 28, start, 11*time.Second))
-	n.UpdateTarget(failed.Num, db33, func(t *saltpeter.Target) {
-		t.State = saltpeter.Unreachable
+	n.UpdateTarget(failed.Num, db07, finishAs(model.OK, 0, start, 42*time.Second))
+	n.UpdateTarget(failed.Num, db19, finishAs(model.Failed, 28, start, 11*time.Second))
+	n.UpdateTarget(failed.Num, db33, func(t *model.Target) {
+		t.State = model.Unreachable
 		t.Code = 255
 		t.Text = "no answer in 20 s"
 		t.LaunchedMillis = start.UnixMilli()
@@ -118,20 +118,20 @@ func (n *Node) addSampleRuns() {
 
 	// A run that matched no machines.
 	noTargets := n.AddRun("rotate_certs", fromNow(-2*time.Hour))
-	n.EndRun(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
+	n.EndRun(noTargets.Num, model.RunNoTargets, "nothing matched")
 
 	// A run with binary output, and with job and machine names that need escaping.
 	start = fromNow(-10 * time.Second)
 	binary := n.AddRun("cache/warm ☃ 100%", start, "web/1 ü%2F")
 	n.AppendOutput(binary.Num, 0, []byte{0, 0xff, '\n', 0x1b})
-	n.UpdateTarget(binary.Num, 0, finishAs(saltpeter.OK, 0, start, 3*time.Second))
+	n.UpdateTarget(binary.Num, 0, finishAs(model.OK, 0, start, 3*time.Second))
 
 	// A run in progress. The first machine has started, and the second is still waiting.
 	start = fromNow(-5 * time.Second)
 	running := n.AddRun("cache/warm ☃ 100%", start, "web/1 ü%2F", "web2")
-	n.UpdateTarget(running.Num, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.Started
-		t.Launch = saltpeter.LaunchIDAt(start)
+	n.UpdateTarget(running.Num, 0, func(t *model.Target) {
+		t.State = model.Started
+		t.Launch = model.LaunchIDAt(start)
 		t.LaunchedMillis = start.UnixMilli()
 		t.GrantedMillis = start.UnixMilli() + 100
 		t.StartedMillis = start.UnixMilli() + 200
@@ -144,9 +144,9 @@ func (n *Node) addSampleRuns() {
 
 // finishAs returns an update for [Node.UpdateTarget] that gives a machine its result and its times.
 func finishAs(
-	state saltpeter.TargetState, exitCode int, launched time.Time, duration time.Duration,
-) func(*saltpeter.Target) {
-	return func(t *saltpeter.Target) {
+	state model.TargetState, exitCode int, launched time.Time, duration time.Duration,
+) func(*model.Target) {
+	return func(t *model.Target) {
 		t.State = state
 		t.Code = exitCode
 		t.LaunchedMillis = launched.UnixMilli()
@@ -156,7 +156,7 @@ func finishAs(
 }
 
 func (n *Node) setSampleRevisions() {
-	n.state.history = []saltpeter.PastRevision{
+	n.state.history = []model.PastRevision{
 		{
 			Number:      6,
 			Millis:      fromNow(-50 * time.Hour).UnixMilli(),
@@ -180,15 +180,15 @@ func (n *Node) setSampleRevisions() {
 
 func (n *Node) addSampleEvents() {
 	n.AddEvents(
-		saltpeter.Event{
+		model.Event{
 			Millis: fromNow(-5 * time.Hour).UnixMilli(),
-			Type:   saltpeter.EventRunClaimed,
+			Type:   model.EventRunClaimed,
 			Job:    "backup_databases",
 			Run:    "backup_databases_1795399500",
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
-			Type:    saltpeter.EventMachineResult,
+			Type:    model.EventMachineResult,
 			Job:     "backup_databases",
 			Run:     "backup_databases_1795399500",
 			Machine: "db19",
@@ -196,18 +196,18 @@ func (n *Node) addSampleEvents() {
 			Code:    28,
 			Again:   true,
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
-			Type:    saltpeter.EventRunFinished,
+			Type:    model.EventRunFinished,
 			Job:     "backup_databases",
 			Run:     "backup_databases_1795399500",
 			State:   "failed",
 			OK:      2,
 			Counted: 3,
 		},
-		saltpeter.Event{
+		model.Event{
 			Millis: fromNow(-3 * time.Hour).UnixMilli(),
-			Type:   saltpeter.EventSkipped,
+			Type:   model.EventSkipped,
 			Job:    "rotate_certs",
 			Text:   "paused",
 			Actor:  "mira",
@@ -218,7 +218,7 @@ func (n *Node) addSampleEvents() {
 func (n *Node) setSampleStatus() {
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Feed = api.FeedInfo{First: 801, Next: 950, Dropped: 800}
-		s.Problems = []saltpeter.Problem{
+		s.Problems = []model.Problem{
 			{
 				File:    "db.yaml",
 				Line:    14,

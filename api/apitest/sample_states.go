@@ -3,23 +3,23 @@ package apitest
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // AddStateRuns adds the job "highstate", which applies Salt states, and two of its runs. In the older run, states
 // changed on web-1. In the newer run, a state failed on web-2, and the states did not compile on web-3.
-func (n *Node) AddStateRuns() (older, newer *saltpeter.Run) {
-	n.AddJob("highstate", func(s *saltpeter.JobStatus) {
+func (n *Node) AddStateRuns() (older, newer *model.Run) {
+	n.AddJob("highstate", func(s *model.JobStatus) {
 		s.Job.Function = "state.apply"
 		s.Job.Command = "salt-call state.apply"
 	})
-	succeed := func(r *saltpeter.Run, position int, output string) {
+	succeed := func(r *model.Run, position int, output string) {
 		n.AppendOutput(r.Num, position, []byte(output))
-		n.FinishTarget(r.Num, position, saltpeter.OK, 0)
+		n.FinishTarget(r.Num, position, model.OK, 0)
 	}
-	fail := func(r *saltpeter.Run, position, exitCode int, output string) {
+	fail := func(r *model.Run, position, exitCode int, output string) {
 		n.AppendOutput(r.Num, position, []byte(output))
-		n.FinishTarget(r.Num, position, saltpeter.Failed, exitCode)
+		n.FinishTarget(r.Num, position, model.Failed, exitCode)
 	}
 
 	older = n.AddRun("highstate", n.Now().Add(-2*time.Hour), "web-1")

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Scan implements server.Node. It searches the stored output for matching lines, newest run first. The number
@@ -45,7 +45,7 @@ func reportMatchingLines(req *grep.ScanRequest, output machineOutput) {
 
 // machineOutput is everything that one machine printed in a run.
 type machineOutput struct {
-	ref  saltpeter.TargetRef
+	ref  model.TargetRef
 	data []byte
 }
 

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Read implements server.Node. It returns a snapshot of the state. It fails with the error set by InjectError, unless
@@ -40,23 +40,23 @@ func (s *fakeState) newSnapshot() *fakeStateView {
 	return v
 }
 
-func (v *fakeStateView) Index() uint64                      { return v.index }
-func (v *fakeStateView) ClusterID() string                  { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
-func (v *fakeStateView) Epoch() uint64                      { return v.epoch }
-func (v *fakeStateView) Settings() *saltpeter.Settings      { return &v.settings }
-func (v *fakeStateView) Revision() *saltpeter.Revision      { return &v.revision }
-func (v *fakeStateView) History() []saltpeter.PastRevision  { return v.history }
-func (v *fakeStateView) Readers() []saltpeter.FeedReader    { return v.readers }
-func (v *fakeStateView) Told() []saltpeter.Event            { return v.alertEvents }
-func (v *fakeStateView) DroppedEarly() uint64               { return v.droppedEarly }
-func (v *fakeStateView) JobCount() int                      { return len(v.jobs) }
-func (v *fakeStateView) Windows() []saltpeter.Window        { return v.windows }
-func (v *fakeStateView) Skips(job string) []saltpeter.Skip  { return v.skips[job] }
-func (v *fakeStateView) Resources() []saltpeter.ResourceUse { return v.resources }
-func (v *fakeStateView) WaitsFor(run uint64) string         { return v.waitReasons[run] }
-func (v *fakeStateView) Tokens() []saltpeter.Token          { return v.tokens }
+func (v *fakeStateView) Index() uint64                  { return v.index }
+func (v *fakeStateView) ClusterID() string              { return "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee" }
+func (v *fakeStateView) Epoch() uint64                  { return v.epoch }
+func (v *fakeStateView) Settings() *model.Settings      { return &v.settings }
+func (v *fakeStateView) Revision() *model.Revision      { return &v.revision }
+func (v *fakeStateView) History() []model.PastRevision  { return v.history }
+func (v *fakeStateView) Readers() []model.FeedReader    { return v.readers }
+func (v *fakeStateView) Told() []model.Event            { return v.alertEvents }
+func (v *fakeStateView) DroppedEarly() uint64           { return v.droppedEarly }
+func (v *fakeStateView) JobCount() int                  { return len(v.jobs) }
+func (v *fakeStateView) Windows() []model.Window        { return v.windows }
+func (v *fakeStateView) Skips(job string) []model.Skip  { return v.skips[job] }
+func (v *fakeStateView) Resources() []model.ResourceUse { return v.resources }
+func (v *fakeStateView) WaitsFor(run uint64) string     { return v.waitReasons[run] }
+func (v *fakeStateView) Tokens() []model.Token          { return v.tokens }
 
-func (v *fakeStateView) Alerts(yield func(saltpeter.JobAlert) bool) {
+func (v *fakeStateView) Alerts(yield func(model.JobAlert) bool) {
 	for _, a := range v.alerts {
 		if !yield(a) {
 			return
@@ -64,17 +64,17 @@ func (v *fakeStateView) Alerts(yield func(saltpeter.JobAlert) bool) {
 	}
 }
 
-func (v *fakeStateView) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
+func (v *fakeStateView) Token(hash model.Digest) (model.Token, bool) {
 	for _, t := range v.tokens {
 		if t.Hash == hash {
 			return t, true
 		}
 	}
-	return saltpeter.Token{}, false
+	return model.Token{}, false
 }
 
 // Job returns a job's status. It fills in the job's most recent runs by searching v.runs.
-func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
+func (v *fakeStateView) Job(name string) (model.JobStatus, bool) {
 	j, ok := v.jobs[name]
 	for _, r := range v.runs {
 		if r.Job != name {
@@ -86,10 +86,10 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 		}
 
 		// While the job still fails on some machines, a success on others doesn't change its status.
-		if len(j.FailsOn) == 0 || r.State != saltpeter.RunOK || j.LastEnd == nil {
+		if len(j.FailsOn) == 0 || r.State != model.RunOK || j.LastEnd == nil {
 			j.LastEnd = r
 		}
-		if r.State != saltpeter.RunOK {
+		if r.State != model.RunOK {
 			j.LastFail = r.Num
 		}
 	}
@@ -100,7 +100,7 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 	return j, ok && !j.Job.OneOff // Exec stores one-off commands as jobs, but they are not listed
 }
 
-func (v *fakeStateView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+func (v *fakeStateView) Jobs(after string, yield func(model.JobStatus) bool) {
 	for _, name := range slices.Sorted(maps.Keys(v.jobs)) {
 		job, ok := v.Job(name)
 		if !ok || name <= after {
@@ -124,7 +124,7 @@ func (v *fakeStateView) InactiveJobs(yield func(name, group string)) {
 	}
 }
 
-func (v *fakeStateView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+func (v *fakeStateView) Definition(d model.Digest) (*model.Job, bool) {
 	for _, j := range v.jobs {
 		if j.Digest == d {
 			return j.Job, true
@@ -133,14 +133,14 @@ func (v *fakeStateView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 	return nil, false
 }
 
-func (v *fakeStateView) Run(num uint64) (*saltpeter.Run, bool) {
+func (v *fakeStateView) Run(num uint64) (*model.Run, bool) {
 	if num == 0 || num > uint64(len(v.runs)) {
 		return nil, false
 	}
 	return v.runs[num-1], true // runs are numbered from 1, and never deleted
 }
 
-func (v *fakeStateView) RunByID(id string) (*saltpeter.Run, bool) {
+func (v *fakeStateView) RunByID(id string) (*model.Run, bool) {
 	for _, r := range v.runs {
 		if r.ID == id {
 			return r, true
@@ -149,7 +149,7 @@ func (v *fakeStateView) RunByID(id string) (*saltpeter.Run, bool) {
 	return nil, false
 }
 
-func (v *fakeStateView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
+func (v *fakeStateView) Runs(before uint64, yield func(*model.Run) bool) {
 	for _, r := range slices.Backward(v.runs) {
 		inRange := before == 0 || r.Num < before
 		if inRange && !yield(r) {
@@ -158,8 +158,8 @@ func (v *fakeStateView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
-	v.Runs(before, func(r *saltpeter.Run) bool {
+func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*model.Run) bool) {
+	v.Runs(before, func(r *model.Run) bool {
 		if r.Job != job {
 			return true
 		}
@@ -167,8 +167,8 @@ func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*saltpet
 	})
 }
 
-func (v *fakeStateView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	v.Runs(0, func(r *saltpeter.Run) bool {
+func (v *fakeStateView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
+	v.Runs(0, func(r *model.Run) bool {
 		if !f.Passes(r) {
 			return true
 		}
@@ -183,11 +183,11 @@ func (v *fakeStateView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Ru
 	})
 }
 
-func (v *fakeStateView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
-	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+func (v *fakeStateView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
+	v.TargetsOf(run, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
-func (v *fakeStateView) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+func (v *fakeStateView) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	for _, t := range v.targets[run] {
 		if wanted(t.State) {
 			yield(t.Machine)
@@ -210,7 +210,7 @@ func (v *fakeStateView) HistoryFrom(job string) int64 {
 	return v.runs[0].ClaimedMillis // the job has no runs, or no job was named
 }
 
-func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []saltpeter.Skip {
+func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []model.Skip {
 	skips := v.skips[job]
 	for len(skips) > minCount && skips[0].Last < since {
 		skips = skips[1:]
@@ -218,7 +218,7 @@ func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []saltp
 	return skips
 }
 
-func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
+func (v *fakeStateView) Unfinished(yield func(*model.Run) bool) {
 	for _, r := range v.runs {
 		if !r.State.Final() && !yield(r) {
 			return
@@ -229,13 +229,13 @@ func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 // Retries returns the runs that are due for a retry, up to the given limit. next is the time of the earliest retry that
 // is not in the list, or 0 if there is none.
 func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
-	var awaitingRetry []*saltpeter.Run
+	var awaitingRetry []*model.Run
 	for _, r := range v.runs {
 		if r.Attempt != nil && r.Attempt.RetryMillis != 0 {
 			awaitingRetry = append(awaitingRetry, r)
 		}
 	}
-	slices.SortFunc(awaitingRetry, func(a, b *saltpeter.Run) int {
+	slices.SortFunc(awaitingRetry, func(a, b *model.Run) int {
 		return cmp.Compare(a.Attempt.RetryMillis, b.Attempt.RetryMillis)
 	})
 
@@ -248,16 +248,16 @@ func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next 
 	return due, 0
 }
 
-func (v *fakeStateView) FindTarget(run uint64, machine string) (saltpeter.Target, bool) {
+func (v *fakeStateView) FindTarget(run uint64, machine string) (model.Target, bool) {
 	for _, t := range v.targets[run] {
 		if t.Machine == machine {
 			return t, true
 		}
 	}
-	return saltpeter.Target{}, false
+	return model.Target{}, false
 }
 
-func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
+func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(model.Target) bool) {
 	for i, t := range v.targets[run] {
 		if i >= int(from) && !yield(t) {
 			return
@@ -265,6 +265,6 @@ func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(saltpeter.
 	}
 }
 
-func (v *fakeStateView) Held(uint64) *saltpeter.Run { return nil }
+func (v *fakeStateView) Held(uint64) *model.Run { return nil }
 
 func (v *fakeStateView) StopsRollouts() bool { return true }

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // recordWrite records who made a write request. It returns the error set by InjectError, if any.
-func (n *Node) recordWrite(actor saltpeter.Actor) error {
+func (n *Node) recordWrite(actor model.Actor) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.actors = append(n.actors, actor)
@@ -19,7 +19,7 @@ func (n *Node) recordWrite(actor saltpeter.Actor) error {
 
 // Reload implements server.Node. This fake reads no files and normally reports success. To simulate a failure, add a
 // configuration error with SetStatus. Reload ignores that error if force is true.
-func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
+func (n *Node) Reload(ctx context.Context, actor model.Actor, force bool) (api.FilesRead, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.FilesRead{}, err
 	}
@@ -27,35 +27,35 @@ func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (a
 	if force {
 		status.Problems = nil
 	}
-	hasError := slices.ContainsFunc(status.Problems, func(p saltpeter.Problem) bool { return p.Level == "error" })
+	hasError := slices.ContainsFunc(status.Problems, func(p model.Problem) bool { return p.Level == "error" })
 	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Problems}, nil
 }
 
 // MarkKnown implements server.Node. It marks a job's open problems as known, or removes the mark.
-func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark string, unmark bool) error {
+func (n *Node) MarkKnown(_ context.Context, actor model.Actor, job, remark string, unmark bool) error {
 	if unmark {
 		return n.setMark(actor, job, nil)
 	}
-	return n.setMark(actor, job, &saltpeter.KnownFailure{
+	return n.setMark(actor, job, &model.KnownFailure{
 		Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli(),
 	})
 }
 
 // MarkKnownFor is like MarkKnown, but the mark expires after the given duration.
-func (n *Node) MarkKnownFor(_ context.Context, actor saltpeter.Actor, job, remark string, d time.Duration) error {
-	return n.setMark(actor, job, &saltpeter.KnownFailure{
+func (n *Node) MarkKnownFor(_ context.Context, actor model.Actor, job, remark string, d time.Duration) error {
+	return n.setMark(actor, job, &model.KnownFailure{
 		Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli(), UntilMillis: fromNow(d).UnixMilli(),
 	})
 }
 
-func (n *Node) setMark(actor saltpeter.Actor, job string, mark *saltpeter.KnownFailure) (err error) {
+func (n *Node) setMark(actor model.Actor, job string, mark *model.KnownFailure) (err error) {
 	if err := n.recordWrite(actor); err != nil {
 		return err
 	}
 	n.updateState(func(state *fakeState) {
 		status, _ := state.newSnapshot().Job(job)
 		if mark != nil && status.TracksProblems && !status.IsFailing() {
-			err = saltpeter.Errorf(saltpeter.CodeConflict, "job %q has no problem to mark as known", job)
+			err = model.Errorf(model.CodeConflict, "job %q has no problem to mark as known", job)
 			return
 		}
 		j := state.jobs[job]
@@ -67,7 +67,7 @@ func (n *Node) setMark(actor saltpeter.Actor, job string, mark *saltpeter.KnownF
 }
 
 // TestChannel implements server.Node. It reports success for this node and a failure for a second node.
-func (n *Node) TestChannel(_ context.Context, actor saltpeter.Actor, _ string) ([]api.ChannelTest, error) {
+func (n *Node) TestChannel(_ context.Context, actor model.Actor, _ string) ([]api.ChannelTest, error) {
 	results := []api.ChannelTest{
 		{Node: "sp-1"},
 		{Node: "sp-2", Problem: "read the file in webhook_file: no such file or directory"},
@@ -77,15 +77,15 @@ func (n *Node) TestChannel(_ context.Context, actor saltpeter.Actor, _ string) (
 
 // Start implements server.Node. It creates a manual run on the machines that the request names. If the request names
 // none, the run has no machines until a test calls AddTargets.
-func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (n *Node) Start(_ context.Context, actor model.Actor, req model.StartRequest) (*model.Run, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return nil, err
 	}
-	var run *saltpeter.Run
+	var run *model.Run
 	var err error
 	n.updateState(func(state *fakeState) {
 		if _, ok := state.jobs[req.Job]; !ok {
-			err = saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", req.Job)
+			err = model.Errorf(model.CodeNotFound, "job %q not found", req.Job)
 			return
 		}
 
@@ -94,7 +94,7 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 		if req.Key != "" && id != "" {
 			run, _ = state.newSnapshot().RunByID(id)
 			if run.Job != req.Job || run.Note != req.Note {
-				err = saltpeter.Errorf(saltpeter.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).
+				err = model.Errorf(model.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).
 					WithHint("draw a new key")
 			}
 			return
@@ -117,11 +117,11 @@ func (s *fakeState) firstUnusedSecond(job string) int64 {
 	}
 }
 
-func (s *fakeState) createManualRun(actor saltpeter.Actor, req *saltpeter.StartRequest, idSecond int64) *saltpeter.Run {
+func (s *fakeState) createManualRun(actor model.Actor, req *model.StartRequest, idSecond int64) *model.Run {
 	run := s.createRun(req.Job, idSecond)
 	run.Actor = actor.Name
 	run.Origin = actor.Origin
-	run.Cause = saltpeter.CauseManual
+	run.Cause = model.CauseManual
 	run.Note = req.Note
 	run.Key = req.Key
 	run.Machines = req.Machines
@@ -135,15 +135,15 @@ func (s *fakeState) createManualRun(actor saltpeter.Actor, req *saltpeter.StartR
 // Exec implements server.Node. It runs a one-off command by storing def as a job and starting that job. The job
 // replaces an earlier one of the same name.
 func (n *Node) Exec(
-	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
-) (*saltpeter.Run, error) {
-	n.AddJob(def.Name, func(s *saltpeter.JobStatus) { s.Job = &def })
+	ctx context.Context, actor model.Actor, def model.Job, req model.StartRequest,
+) (*model.Run, error) {
+	n.AddJob(def.Name, func(s *model.JobStatus) { s.Job = &def })
 	run, err := n.Start(ctx, actor, req)
 	if err != nil {
 		return nil, err
 	}
-	n.updateRun(run.Num, func(_ *fakeState, r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseExec
+	n.updateRun(run.Num, func(_ *fakeState, r *model.Run) {
+		r.Cause = model.CauseExec
 		r.Group = def.Group
 		r.Command = def.Command
 		run = r
@@ -153,7 +153,7 @@ func (n *Node) Exec(
 
 // Kill implements server.Node. Machines that are still waiting to start end immediately. The other unfinished machines
 // are only marked as being killed.
-func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, machines []string) (int, error) {
+func (n *Node) Kill(_ context.Context, actor model.Actor, runNum uint64, machines []string) (int, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return 0, err
 	}
@@ -166,19 +166,19 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, mac
 		canceledCatchUp = n.cancelCatchUp(runNum)
 	}
 	if len(positions) == 0 && !canceledCatchUp {
-		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").
+		return 0, model.Errorf(model.CodeConflict, "the run is finished").
 			WithHint("there is nothing left to kill")
 	}
 
-	n.updateRun(runNum, func(_ *fakeState, run *saltpeter.Run) {
+	n.updateRun(runNum, func(_ *fakeState, run *model.Run) {
 		run.KilledBy = actor.Name
 		run.KilledMillis = fixedNow.UnixMilli()
 	})
 	for _, i := range positions {
-		n.UpdateTarget(runNum, i, func(t *saltpeter.Target) {
+		n.UpdateTarget(runNum, i, func(t *model.Target) {
 			t.Killing = true
-			if t.State == saltpeter.Waiting {
-				t.State = saltpeter.Killed
+			if t.State == model.Waiting {
+				t.State = model.Killed
 				t.Code = 143 // as after SIGTERM
 				t.EndedMillis = fixedNow.UnixMilli()
 			}

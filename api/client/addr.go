@@ -5,8 +5,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Addr is the address of one node's API: either a URL or a Unix socket.
@@ -42,7 +42,7 @@ const trustHint = "on a node: spctl cluster ca > saltpeter-ca.pem\n" +
 	"here, with a copy of that file: export SPCTL_CA_FILE=$PWD/saltpeter-ca.pem"
 
 func plainTokenError(a Addr) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not encrypted, so the token was not sent", a.URL).
+	return model.Errorf(model.CodeInvalid, "%s is not encrypted, so the token was not sent", a.URL).
 		WithHint("use https%s\n%s\nif you trust your network instead: export SPCTL_TRUST_NETWORK=true",
 			strings.TrimPrefix(a.URL, "http"), trustHint)
 }
@@ -113,6 +113,6 @@ func parseHTTPAddr(text string) (Addr, error) {
 }
 
 func invalidAddrError(text string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a node address", text).
+	return model.Errorf(model.CodeInvalid, "%q is not a node address", text).
 		WithHint("use https://HOST:PORT or unix:///PATH; separate several with commas")
 }

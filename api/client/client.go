@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // Config configures a Client.
@@ -65,7 +65,7 @@ type nodeClient struct {
 // New returns a client for the nodes in cfg. It does not connect until the first request.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no node address given")
+		return nil, model.Errorf(model.CodeInvalid, "no node address given")
 	}
 	c := &Client{userAgent: cfg.UserAgent, sudoUser: cfg.SudoUser, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {

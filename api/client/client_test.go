@@ -20,11 +20,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
@@ -128,7 +128,7 @@ func TestRestoreSnapshotFailsOverToNextAddress(t *testing.T) {
 // If these values were escaped, they would exceed the request size limit, and the error would not name them.
 func TestRequestDoesNotEscapeHTML(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.Parameters = map[string]string{"A": ".*", "B": ".*"} })
+	n.AddJob("load", func(s *model.JobStatus) { s.Job.Parameters = map[string]string{"A": ".*", "B": ".*"} })
 	value := strings.Repeat("<", 100_000)
 	start := client.Start{Job: "load", Parameters: map[string]string{"A": value, "B": value}}
 	_, err := newClient(t, startServer(t, n, nil)).Start(t.Context(), start)
@@ -140,10 +140,10 @@ func TestRequestDoesNotEscapeHTML(t *testing.T) {
 // A client that allows stale reads gets them while there is no leader, except when it waits for changes.
 func TestStaleReadsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader"))
 	var calls atomic.Int64
 	addr := startServer(t, n, interceptFirst(&calls, 0, nil))
-	if _, err := newClient(t, addr).Jobs(t.Context(), nil, 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if _, err := newClient(t, addr).Jobs(t.Context(), nil, 0); model.CodeOf(err) != model.CodeNoLeader {
 		t.Errorf("error without stale reads = %v, want CodeNoLeader", err)
 	}
 	// Two of the three nodes are down.
@@ -156,7 +156,7 @@ func TestStaleReadsWithoutLeader(t *testing.T) {
 	if _, err := c.Run(t.Context(), run); err != nil || calls.Load() != before+1 {
 		t.Errorf("the next read made %d requests, error %v, want 1 request", calls.Load()-before, err)
 	}
-	if _, _, err := c.WaitRun(t.Context(), run, "", 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if _, _, err := c.WaitRun(t.Context(), run, "", 0); model.CodeOf(err) != model.CodeNoLeader {
 		t.Errorf("WaitRun error = %v, want CodeNoLeader", err)
 	}
 	n.InjectError(nil)
@@ -175,7 +175,7 @@ func TestSaveSnapshotIsStaleOnlyOnRequest(t *testing.T) {
 	}))
 	defer srv.Close()
 	c := newClientWithConfig(t, client.Config{Stale: true}, srv.URL)
-	if err := c.SaveSnapshot(t.Context(), io.Discard, false, false); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if err := c.SaveSnapshot(t.Context(), io.Discard, false, false); model.CodeOf(err) != model.CodeNoLeader {
 		t.Errorf("SaveSnapshot without stale = %v, want CodeNoLeader", err)
 	}
 	if err := c.SaveSnapshot(t.Context(), io.Discard, false, true); err != nil {
@@ -186,8 +186,8 @@ func TestSaveSnapshotIsStaleOnlyOnRequest(t *testing.T) {
 func TestUnreachableErrorNamesAddress(t *testing.T) {
 	addr := unusedAddr(t)
 	_, err := newClient(t, addr).Status(t.Context())
-	e, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || e.Code != saltpeter.CodeUnavailable || !strings.Contains(e.Hint, addr) {
+	e, ok := errors.AsType[*model.Error](err)
+	if !ok || e.Code != model.CodeUnavailable || !strings.Contains(e.Hint, addr) {
 		t.Errorf("error = %#v, want CodeUnavailable with the address in the hint", err)
 	}
 }
@@ -208,7 +208,7 @@ func TestSocketPermissionDeniedIsForbidden(t *testing.T) {
 		}
 		defer syscall.Setreuid(-1, 0)
 	}
-	if _, err := newClient(t, "unix://"+path).Status(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
+	if _, err := newClient(t, "unix://"+path).Status(t.Context()); model.CodeOf(err) != model.CodeForbidden {
 		t.Errorf("error = %v, want CodeForbidden", err)
 	}
 }
@@ -285,32 +285,32 @@ func TestRetryPolicy(t *testing.T) {
 		call        func(*client.Client) error
 		intercepted int64
 		handler     http.HandlerFunc
-		code        saltpeter.ErrorCode // "" means success
+		code        model.ErrorCode // "" means success
 		calls       int64
 	}{
 		{"read, no leader for a moment", get, 1, respondNoLeader, "", 2},
-		{"read, no leader", get, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
+		{"read, no leader", get, 100, respondNoLeader, model.CodeNoLeader, 3},
 		{"read, cut off", get, 2, hangUp, "", 3},
 		{"start with a key, cut off", startWithKey, 1, hangUp, "", 2},
 		{"start with a key, cut off, then no leader", startWithKey, 100, hangUpThenNoLeader(),
-			saltpeter.CodeTimeout, 3},
-		{"start with a key, no leader", startWithKey, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
-		{"start without a key, cut off", startWithoutKey, 1, hangUp, saltpeter.CodeTimeout, 1},
-		{"start without a key, no leader", startWithoutKey, 1, respondNoLeader, saltpeter.CodeNoLeader, 1},
+			model.CodeTimeout, 3},
+		{"start with a key, no leader", startWithKey, 100, respondNoLeader, model.CodeNoLeader, 3},
+		{"start without a key, cut off", startWithoutKey, 1, hangUp, model.CodeTimeout, 1},
+		{"start without a key, no leader", startWithoutKey, 1, respondNoLeader, model.CodeNoLeader, 1},
 		{"start without a key, a proxy without an answer", startWithoutKey, 1, respondBadGateway,
-			saltpeter.CodeTimeout, 1},
-		{"start without a key, half an answer", startWithoutKey, 1, respondTruncated, saltpeter.CodeTimeout, 1},
+			model.CodeTimeout, 1},
+		{"start without a key, half an answer", startWithoutKey, 1, respondTruncated, model.CodeTimeout, 1},
 		// NotFound, because the test server has no cluster.
-		{"transfer, no leader for a moment", transfer, 2, respondNoLeader, saltpeter.CodeNotFound, 3},
-		{"transfer, cut off", transfer, 1, hangUp, saltpeter.CodeTimeout, 1},
-		{"transfer, a proxy without an answer", transfer, 1, respondBadGateway, saltpeter.CodeTimeout, 1},
-		{"not found", getUnknownJob, 0, nil, saltpeter.CodeNotFound, 1},
+		{"transfer, no leader for a moment", transfer, 2, respondNoLeader, model.CodeNotFound, 3},
+		{"transfer, cut off", transfer, 1, hangUp, model.CodeTimeout, 1},
+		{"transfer, a proxy without an answer", transfer, 1, respondBadGateway, model.CodeTimeout, 1},
+		{"not found", getUnknownJob, 0, nil, model.CodeNotFound, 1},
 		{"something else answers", get, 100, func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "<html>", http.StatusNotFound)
-		}, saltpeter.CodeInternal, 1},
-		{"a proxy without a node", get, 100, respondBadGateway, saltpeter.CodeUnavailable, 3},
+		}, model.CodeInternal, 1},
+		{"a proxy without a node", get, 100, respondBadGateway, model.CodeUnavailable, 3},
 		{"not JSON", get, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") },
-			saltpeter.CodeInternal, 1},
+			model.CodeInternal, 1},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -324,7 +324,7 @@ func TestRetryPolicy(t *testing.T) {
 				err := test.call(newClientInMemory(t, host, addr))
 
 				if (test.code == "" && err != nil) ||
-					(test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
+					(test.code != "" && (err == nil || model.CodeOf(err) != test.code)) {
 					t.Errorf("error = %v, want %s", err, test.code)
 				}
 				if calls.Load() != test.calls {
@@ -341,8 +341,8 @@ func TestRequestEndsWithContext(t *testing.T) {
 	c := newClient(t, startServer(t, apitest.SampleNode(), interceptFirst(&calls, 100, hang)))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := c.Status(ctx); saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
-		t.Errorf("error = %v, want %s", err, saltpeter.CodeTimeout)
+	if _, err := c.Status(ctx); model.CodeOf(err) != model.CodeTimeout {
+		t.Errorf("error = %v, want %s", err, model.CodeTimeout)
 	}
 	ctx, cancel = context.WithCancel(t.Context())
 	cancel()
@@ -420,7 +420,7 @@ func TestOutputResumesBrokenStream(t *testing.T) {
 		run := n.AddRun("j", n.Now(), "m/☃")
 		want := bytes.Repeat([]byte("0123456789\x00\xff"), 30_000)
 		n.AppendOutput(run.Num, 0, want)
-		n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+		n.FinishTarget(run.Num, 0, model.OK, 0)
 		var calls atomic.Int64
 		addr := startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000))
 		var got bytes.Buffer
@@ -442,7 +442,7 @@ func TestPiecesResumesBrokenStream(t *testing.T) {
 	run := n.AddRun("j", n.Now(), "m")
 	want := strings.Repeat("0123456789\n", 30_000)
 	n.AppendOutput(run.Num, 0, []byte(want))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	var calls atomic.Int64
 	c := newClient(t, startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000)))
 	var got strings.Builder
@@ -516,7 +516,7 @@ func TestParseAddrs(t *testing.T) {
 		"", ",", "unix://relative", "unix://", "ftp://a", "http://", "http://a:b:c", "http://u:p@a", "http://a?x=1",
 		"http://a#x", ":8888",
 	} {
-		if addrs, err := client.ParseAddrs(list); saltpeter.CodeOf(err) != saltpeter.CodeInvalid || err == nil {
+		if addrs, err := client.ParseAddrs(list); model.CodeOf(err) != model.CodeInvalid || err == nil {
 			t.Errorf("ParseAddrs(%q) = %v, %v, want an error", list, addrs, err)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // reloadTimeout is the extra time that the client allows for the leader to read configuration files.
@@ -63,9 +63,9 @@ func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer
 // explainNotFoundAsOldNode replaces a "not found" error with an error that says the node is too old. Use it for API
 // routes that older versions lack.
 func explainNotFoundAsOldNode(err error) error {
-	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+	if err == nil || model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for this request").
+	return model.Errorf(model.CodeConflict, "the node that answered is too old for this request").
 		WithHint("upgrade it, or ask another one: --addr")
 }

@@ -15,8 +15,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -70,33 +70,33 @@ func wasNeverSent(err error) bool {
 // errors and temporary failures.
 func isPermanentNodeError(err error) bool {
 	_, isUnreachable := errors.AsType[*unreachableError](err)
-	return !isUnreachable && !api.Retryable(saltpeter.CodeOf(err))
+	return !isUnreachable && !api.Retryable(model.CodeOf(err))
 }
 
 // outcomeUnknownError converts the error of a write request into a timeout error. Its hint warns the user that the
 // request may have taken effect.
 func outcomeUnknownError(err error) error {
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout && e.Hint != "" {
+	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeTimeout && e.Hint != "" {
 		return e
 	}
-	return saltpeter.Errorf(saltpeter.CodeTimeout, "%w", err).WithHint(api.LookFirst)
+	return model.Errorf(model.CodeTimeout, "%w", err).WithHint(api.LookFirst)
 }
 
 // explainError converts the last error of a request into an error for users, with a hint where possible.
 func (c *Client) explainError(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil {
 		if errors.Is(cause, context.DeadlineExceeded) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").
+			return model.Errorf(model.CodeTimeout, "gave up waiting").
 				WithHint("the last failure: %s", errorTextOrNone(err))
 		}
 		return cause
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "no permission to open the socket: %w", err).
+		return model.Errorf(model.CodeForbidden, "no permission to open the socket: %w", err).
 			WithHint("run as root or as a member of the group saltpeter")
 	}
 	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).WithHint("%s", certificateHint(certErr))
+		return model.Errorf(model.CodeUnavailable, "%w", err).WithHint("%s", certificateHint(certErr))
 	}
 	if _, ok := errors.AsType[*unreachableError](err); ok {
 		names := make([]string, len(c.nodes))
@@ -104,7 +104,7 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 			names[i] = n.addr.String()
 		}
 		tried := strings.Join(names, ", ")
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).
+		return model.Errorf(model.CodeUnavailable, "%w", err).
 			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr", tried)
 	}
 	return err
@@ -150,22 +150,22 @@ func decodeError(addr Addr, resp *http.Response) error {
 // address is probably right, and the hint is about the proxy.
 func errorFromOtherServer(addr Addr, resp *http.Response) error {
 	const noNodeHint = "check the nodes, and that the proxy uses TLS if they do; see: spctl help production"
-	e := saltpeter.Errorf(saltpeter.CodeInternal, "a proxy at %s answers %.100s", addr, resp.Status)
+	e := model.Errorf(model.CodeInternal, "a proxy at %s answers %.100s", addr, resp.Status)
 	switch resp.StatusCode {
 	case http.StatusRequestEntityTooLarge:
 		return e.WithHint("raise the proxy's limit on the size of requests; in nginx, that is client_max_body_size")
 	case http.StatusRequestTimeout, http.StatusRequestURITooLong, http.StatusTooManyRequests:
 		return e.WithHint("raise the proxy's limit, or use the address of a node")
 	case http.StatusServiceUnavailable:
-		e.Code = saltpeter.CodeUnavailable
+		e.Code = model.CodeUnavailable
 		return e.WithHint(noNodeHint)
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		e.Code = saltpeter.CodeUnavailable
+		e.Code = model.CodeUnavailable
 		e.Err = errBadGateway
 		return e.WithHint(noNodeHint)
 	}
 	const format = "%s answers %.100s and does not look like a saltpeter node"
-	return saltpeter.Errorf(saltpeter.CodeInternal, format, addr, resp.Status).WithHint(wrongAddressHint)
+	return model.Errorf(model.CodeInternal, format, addr, resp.Status).WithHint(wrongAddressHint)
 }
 
 // drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.

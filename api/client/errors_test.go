@@ -7,20 +7,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestErrorOfProxyDoesNotBlameTheAddress(t *testing.T) {
 	for _, c := range []struct {
 		status        int
-		code          saltpeter.ErrorCode
+		code          model.ErrorCode
 		message, hint string
 	}{
-		{http.StatusRequestEntityTooLarge, saltpeter.CodeInternal, "a proxy at", "client_max_body_size"},
-		{http.StatusTooManyRequests, saltpeter.CodeInternal, "a proxy at", "the proxy's limit"},
-		{http.StatusBadGateway, saltpeter.CodeUnavailable, "a proxy at", "check the nodes"},
-		{http.StatusServiceUnavailable, saltpeter.CodeUnavailable, "a proxy at", "check the nodes"},
-		{http.StatusNotFound, saltpeter.CodeInternal, "does not look like", "is this the address"},
+		{http.StatusRequestEntityTooLarge, model.CodeInternal, "a proxy at", "client_max_body_size"},
+		{http.StatusTooManyRequests, model.CodeInternal, "a proxy at", "the proxy's limit"},
+		{http.StatusBadGateway, model.CodeUnavailable, "a proxy at", "check the nodes"},
+		{http.StatusServiceUnavailable, model.CodeUnavailable, "a proxy at", "check the nodes"},
+		{http.StatusNotFound, model.CodeInternal, "does not look like", "is this the address"},
 	} {
 		t.Run(http.StatusText(c.status), func(t *testing.T) {
 			response := httptest.NewRecorder()
@@ -28,7 +28,7 @@ func TestErrorOfProxyDoesNotBlameTheAddress(t *testing.T) {
 
 			err := decodeError(Addr{URL: "https://saltpeter.example.org"}, response.Result())
 
-			e, ok := errors.AsType[*saltpeter.Error](err)
+			e, ok := errors.AsType[*model.Error](err)
 			if !ok || e.Code != c.code || !strings.Contains(e.Message, c.message) || !strings.Contains(e.Hint, c.hint) {
 				t.Errorf("got %#v, want %+v", err, c)
 			}

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // When a stream ends, the client resumes after the last event, and missing events are reported as a gap.
 func TestEventsResumesAndReportsGap(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
-		claimed := func(id string) saltpeter.Event { return saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: id} }
+		claimed := func(id string) model.Event { return model.Event{Type: model.EventRunClaimed, Run: id} }
 		n.AddEvents(claimed("a"), claimed("b"))
 		time.AfterFunc(time.Minute, func() { n.AddEvents(claimed("c")) })
 		time.AfterFunc(2*time.Minute, func() { // the node ends the stream
@@ -44,10 +44,10 @@ func TestEventsResumesAndReportsGap(t *testing.T) {
 // A client that follows only new events, and is cut off before the first one, resumes from where it started.
 func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, n *apitest.Node, c *client.Client) {
-		n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "old"})
+		n.AddEvents(model.Event{Type: model.EventRunClaimed, Run: "old"})
 		time.AfterFunc(time.Second, func() {
 			fakeNet.disconnect("a:1")
-			n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "missed"})
+			n.AddEvents(model.Event{Type: model.EventRunClaimed, Run: "missed"})
 		})
 		stopErr := errors.New("enough")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -65,8 +65,8 @@ func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 
 func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
-		n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"},
-			saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
+		n.AddEvents(model.Event{Type: model.EventRunClaimed, Run: "a"},
+			model.Event{Type: model.EventSkipped, Job: "j"})
 		seen := 0
 		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}},
 			func(e client.StreamEvent) error {
@@ -84,7 +84,7 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 		err = c.Events(ctx, client.EventsAfter{Follow: true}, func(client.StreamEvent) error {
 			return errors.New("there is nothing new")
 		})
-		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
+		if model.CodeOf(err) != model.CodeTimeout {
 			t.Errorf("following an idle feed: error = %v, want CodeTimeout", err)
 		}
 	})
@@ -104,7 +104,7 @@ func TestEventsTimesOutWithoutNode(t *testing.T) {
 			if follow {
 				maxElapsed = 3 * time.Minute
 			}
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed ||
+			if model.CodeOf(err) != model.CodeUnavailable || elapsed > maxElapsed ||
 				(follow && (errorCount == 0 || elapsed < 2*time.Minute)) {
 				t.Errorf("follow %v: error %v after %v, %d errors reported, want CodeUnavailable on time",
 					follow, err, elapsed, errorCount)

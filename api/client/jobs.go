@@ -38,7 +38,7 @@ func (c *Client) AllSkips(ctx context.Context, query url.Values, limit int) (Lis
 }
 
 // FailingMachines returns the machines on which a job is failing. If the job is not failing, it returns an error with
-// the code [saltpeter.CodeConflict].
+// the code [model.CodeConflict].
 func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.FailingMachines], error) {
 	return getJSON[api.FailingMachines](ctx, c, "jobs/"+pathEscape(job)+"/failing")
 }

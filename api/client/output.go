@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
@@ -24,7 +24,7 @@ func (c *Client) Output(ctx context.Context, run, machine string, offset int64, 
 		return streamAttemptResult{progressed: written > 0, done: err == nil}, err
 	})
 	if errors.Is(err, errStreamBroken) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s was interrupted at byte %d: %w",
+		return model.Errorf(model.CodeUnavailable, "the output of %s was interrupted at byte %d: %w",
 			machine, offset, err)
 	}
 	return err

@@ -14,9 +14,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A request can go to any node of the cluster. If one node fails, the client tries the next, unless that could apply a
@@ -79,7 +79,7 @@ func (c *Client) readWithStaleFallback(ctx context.Context, r request) (*http.Re
 	// Try a normal read first, unless an earlier read found no leader. The nodes would only wait for one again.
 	if !c.leaderless.Load() {
 		resp, err := c.sendWithRetries(ctx, r)
-		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+		if model.CodeOf(err) != model.CodeNoLeader {
 			return resp, err
 		}
 	}
@@ -125,7 +125,7 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 		}
 
 		// Report the newest error, except that "no leader" says more than a later temporary failure.
-		keepNoLeader := saltpeter.CodeOf(errToReport) == saltpeter.CodeNoLeader && !isPermanentNodeError(err)
+		keepNoLeader := model.CodeOf(errToReport) == model.CodeNoLeader && !isPermanentNodeError(err)
 		if !keepNoLeader {
 			errToReport = err
 		}
@@ -241,9 +241,9 @@ func (c *Client) newHTTPRequest(ctx context.Context, addr Addr, r request, body 
 
 // shouldRetry reports whether it is safe and useful to send the request again after a node responded with err.
 func (r *request) shouldRetry(err error) bool {
-	code := saltpeter.CodeOf(err)
+	code := model.CodeOf(err)
 	if r.nonIdempotent {
-		unavailable := code == saltpeter.CodeNoLeader || code == saltpeter.CodeUnavailable
+		unavailable := code == model.CodeNoLeader || code == model.CodeUnavailable
 		return r.retryIfUnavailable && !r.mayHaveApplied(err) && unavailable
 	}
 	return api.Retryable(code)
@@ -257,7 +257,7 @@ func (r *request) mayHaveApplied(err error) bool {
 	if _, isUnreachable := errors.AsType[*unreachableError](err); isUnreachable {
 		return !wasNeverSent(err)
 	}
-	return saltpeter.CodeOf(err) == saltpeter.CodeTimeout || errors.Is(err, errBadGateway)
+	return model.CodeOf(err) == model.CodeTimeout || errors.Is(err, errBadGateway)
 }
 
 func (r *request) isWrite() bool { return r.method != http.MethodGet && !r.readOnly }

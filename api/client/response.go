@@ -11,9 +11,9 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // Answer is a node's response, both decoded and as raw JSON.
@@ -47,7 +47,7 @@ func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T],
 
 	result, err := decodeResponse[T](resp)
 	// If the response to a write was cut short, the write may have taken effect.
-	if r.isWrite() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
+	if r.isWrite() && model.CodeOf(err) == model.CodeUnavailable {
 		return result, outcomeUnknownError(err)
 	}
 	return result, err
@@ -58,14 +58,14 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 	var result Answer[T]
 	raw, err := bounded.ReadAll(resp.Body, maxResponseBytes)
 	if errors.Is(err, bounded.ErrTooLarge) {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint(wrongAddressHint)
+		return result, model.Errorf(model.CodeInternal, "%w", err).WithHint(wrongAddressHint)
 	}
 	if err != nil {
-		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the response was cut short: %w", err)
+		return result, model.Errorf(model.CodeUnavailable, "the response was cut short: %w", err)
 	}
 	if err := json.Unmarshal(raw, &result.Value); err != nil {
 		const format = "the answer does not look like a saltpeter node's: %w"
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, format, err).WithHint(wrongAddressHint)
+		return result, model.Errorf(model.CodeInternal, format, err).WithHint(wrongAddressHint)
 	}
 	result.Raw = bytes.TrimSpace(raw)
 	return result, nil
@@ -134,7 +134,7 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 	for _, raw := range result.Raw {
 		var item T
 		if err := json.Unmarshal(raw, &item); err != nil {
-			return result, saltpeter.Errorf(saltpeter.CodeInternal, "can't decode an item of %s: %w", path, err)
+			return result, model.Errorf(model.CodeInternal, "can't decode an item of %s: %w", path, err)
 		}
 		result.Items = append(result.Items, item)
 	}

@@ -9,8 +9,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // restoreTimeout is how long a node may take to restore a backup after receiving it.
@@ -40,7 +40,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	body := newIdleTimeoutReader(resp)
 	_, err = io.Copy(w, body)
 	if errors.Is(err, errStreamBroken) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "save snapshot: %w", err)
+		return model.Errorf(model.CodeUnavailable, "save snapshot: %w", err)
 	}
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)

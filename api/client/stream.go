@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Output, events and search results arrive as long HTTP responses, called streams. A stream can break or stall when a
@@ -79,7 +79,7 @@ func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func()
 		connectionBroke := errors.Is(err, errStreamBroken)
 		if time.Since(lastProgress) > timeout {
 			if connectionBroke {
-				return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err)
+				return model.Errorf(model.CodeUnavailable, "%w", err)
 			}
 			return err
 		}
@@ -97,8 +97,8 @@ func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func()
 }
 
 func isResumableStreamError(err error) bool {
-	code := saltpeter.CodeOf(err)
-	return errors.Is(err, errStreamBroken) || code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader
+	code := model.CodeOf(err)
+	return errors.Is(err, errStreamBroken) || code == model.CodeUnavailable || code == model.CodeNoLeader
 }
 
 // idleTimeoutReader reads the body of a stream, and aborts the request if a read blocks for streamIdleTimeout. It wraps

@@ -12,12 +12,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeNetwork connects clients and servers with pipes, so that both can run in a synctest bubble. A frozen node accepts
@@ -149,7 +149,7 @@ func TestOutputFollowsIdleCommand(t *testing.T) {
 			want.WriteString(silence.String() + "\n")
 		}
 		time.Sleep(25 * time.Minute)
-		n.FinishTarget(1, 0, saltpeter.OK, 0)
+		n.FinishTarget(1, 0, model.OK, 0)
 		if err := <-done; err != nil || got.String() != want.String() {
 			t.Errorf("got %q, want %q, error %v", &got, &want, err)
 		}
@@ -171,7 +171,7 @@ func TestServerKeepsIdleStreamsOpen(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		n.AppendOutput(1, 0, []byte("a"))
-		time.AfterFunc(3*time.Hour, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
+		time.AfterFunc(3*time.Hour, func() { n.FinishTarget(1, 0, model.OK, 0) })
 		got, err := io.ReadAll(resp.Body)
 		if err != nil || string(got) != "a" || resp.Trailer.Get("X-Saltpeter-Output-Final") != "true" {
 			t.Errorf("got %q, trailer %v, error %v, want \"a\" and a final trailer", got, resp.Trailer, err)
@@ -197,7 +197,7 @@ func TestClientFailsOverFromFrozenNode(t *testing.T) {
 		fakeNet.frozen["b:1"] = true
 		c.Close()
 		_, err := c.Start(t.Context(), client.Start{Job: "j"})
-		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout || len(n.Actors()) != 0 {
+		if model.CodeOf(err) != model.CodeTimeout || len(n.Actors()) != 0 {
 			t.Errorf("Start on frozen nodes = %v, want CodeTimeout and no write", err)
 		}
 	})
@@ -221,7 +221,7 @@ func TestSaveSnapshotTimesOutOnFrozenNode(t *testing.T) {
 		fakeNet.frozen["a:1"] = true
 		start := time.Now()
 		err := c.SaveSnapshot(t.Context(), io.Discard, false, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || time.Since(start) > 2*time.Minute {
+		if model.CodeOf(err) != model.CodeUnavailable || time.Since(start) > 2*time.Minute {
 			t.Errorf("error = %v after %v, want CodeUnavailable within 2m", err, time.Since(start))
 		}
 	})
@@ -238,7 +238,7 @@ func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
 		if err != nil || same != tag || time.Since(before) != 30*time.Second {
 			t.Errorf("unchanged run: error %v after %v, want the same tag after 30s", err, time.Since(before))
 		}
-		time.AfterFunc(20*time.Second, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
+		time.AfterFunc(20*time.Second, func() { n.FinishTarget(1, 0, model.OK, 0) })
 		a, changed, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second)
 		if err != nil || changed == tag || a.Value.State != "ok" {
 			t.Errorf("changed run = %+v, %v, want state ok and a new tag", a.Value, err)

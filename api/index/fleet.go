@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The index keeps a summary of each machine in Index.fleet. Every read first brings the summaries up to date: it adds
@@ -75,7 +75,7 @@ func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) err
 			continue
 		}
 		const fromFirstTarget = 0
-		view.TargetsOf(num, fromFirstTarget, func(t saltpeter.Target) bool {
+		view.TargetsOf(num, fromFirstTarget, func(t model.Target) bool {
 			x.recordResult(r, &t)
 			return true
 		})
@@ -87,7 +87,7 @@ func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) err
 }
 
 // recordResult updates a machine's summary with the machine's result in the given run. The caller must hold x.fleetMu.
-func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
+func (x *Index) recordResult(r *model.Run, t *model.Target) {
 	// Ignore a machine that a user asked for, but that is not among the job's targets. The name may be a typo.
 	if t.WasRequestedButUnmatched() {
 		return

@@ -3,7 +3,7 @@ package index
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // After startup, the machine summaries are rebuilt from the stored runs, newest run first. The history can hold
@@ -45,7 +45,7 @@ func (x *Index) loadOlderRuns(view View) {
 
 	filter := olderResultFilter{fleet: x.fleet}
 	work := 0
-	view.Runs(before, func(r *saltpeter.Run) bool {
+	view.Runs(before, func(r *model.Run) bool {
 		needed := filter.targetIndexesToLoad(view, r.Num)
 		x.recordTargets(view, r, needed)
 
@@ -60,7 +60,7 @@ func (x *Index) loadOlderRuns(view View) {
 
 // recordTargets adds some of r's results to the per-machine summaries. The indexes argument selects machines by their
 // position in the run, and must be in ascending order. The caller must hold x.fleetMu.
-func (x *Index) recordTargets(view View, r *saltpeter.Run, indexes []uint32) {
+func (x *Index) recordTargets(view View, r *model.Run, indexes []uint32) {
 	for len(indexes) > 0 {
 		recorded := x.recordAdjacentTargets(view, r, indexes)
 		indexes = indexes[recorded:]
@@ -69,9 +69,9 @@ func (x *Index) recordTargets(view View, r *saltpeter.Run, indexes []uint32) {
 
 // recordAdjacentTargets is like recordTargets, but handles only the consecutive indexes at the start of the list. For
 // example, given 3, 4 and 7, it handles 3 and 4. It returns the number of results that it recorded.
-func (x *Index) recordAdjacentTargets(view View, r *saltpeter.Run, indexes []uint32) (recorded int) {
+func (x *Index) recordAdjacentTargets(view View, r *model.Run, indexes []uint32) (recorded int) {
 	// TargetsOf decodes one result after another, starting at the given index.
-	view.TargetsOf(r.Num, indexes[0], func(t saltpeter.Target) bool {
+	view.TargetsOf(r.Num, indexes[0], func(t model.Target) bool {
 		x.recordResult(r, &t)
 		recorded++
 		nextIndex := t.Ref.Target + 1
@@ -94,18 +94,18 @@ type olderResultFilter struct {
 // run's list of machines. The slice is valid until the next call.
 func (f *olderResultFilter) targetIndexesToLoad(view View, runNum uint64) []uint32 {
 	f.needed = f.needed[:0]
-	view.Outcomes(runNum, func(i uint32, name string, state saltpeter.TargetState) bool {
+	view.Outcomes(runNum, func(i uint32, name string, state model.TargetState) bool {
 		if int(i) == len(f.fullMachineAt) { // i counts up from 0, so one more element is enough
 			f.fullMachineAt = append(f.fullMachineAt, "")
 		}
-		if state == saltpeter.OK && f.fullMachineAt[i] == name {
+		if state == model.OK && f.fullMachineAt[i] == name {
 			return true // skip this machine
 		}
 
 		m := f.fleet[name]
 		if m == nil || m.hasRoomForOlderResult(state) {
 			f.needed = append(f.needed, i)
-		} else if state == saltpeter.OK {
+		} else if state == model.OK {
 			f.fullMachineAt[i] = name
 		}
 		return true
@@ -116,7 +116,7 @@ func (f *olderResultFilter) targetIndexesToLoad(view View, runNum uint64) []uint
 // hasRoomForOlderResult reports whether a result from an older run should be added to the machine's summary. The
 // summary keeps a limited number of results and a separate list of failures, so the answer depends on the result's
 // state.
-func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
+func (m *Machine) hasRoomForOlderResult(state model.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true
 	}
@@ -125,5 +125,5 @@ func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	}
 	// A success shows when the machine last reported.
 	lastReportUnknown := m.Heard == 0
-	return lastReportUnknown && state == saltpeter.OK
+	return lastReportUnknown && state == model.OK
 }

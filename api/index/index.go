@@ -13,7 +13,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxRecent limits how many recent runs the summary of a job or machine holds.
@@ -26,15 +26,15 @@ const fromNewestRun = 0
 type View interface {
 	// Index returns the index of the last Raft log entry that the view includes.
 	Index() uint64
-	Run(num uint64) (*saltpeter.Run, bool)
+	Run(num uint64) (*model.Run, bool)
 	// Runs and RunsOfJob yield the runs that are numbered below the given number, newest first.
-	Runs(before uint64, yield func(*saltpeter.Run) bool)
-	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
+	Runs(before uint64, yield func(*model.Run) bool)
+	RunsOfJob(job string, before uint64, yield func(*model.Run) bool)
 	// Outcomes yields the position, name and state of each machine in a run. It is much faster than TargetsOf.
-	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
+	Outcomes(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
 	// TargetsOf yields the full result of each machine in a run. The from argument is the index of the first machine to
 	// yield.
-	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
+	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)
 }
 
 // Index caches summaries of the run history on one node: per job, per machine and per minute.

@@ -9,26 +9,26 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeView is a mutable fake of the replicated state.
 type fakeView struct {
 	index   uint64
-	runs    []*saltpeter.Run // run n is at index n-1; nil if it was deleted
-	targets map[uint64][]saltpeter.Target
+	runs    []*model.Run // run n is at index n-1; nil if it was deleted
+	targets map[uint64][]model.Target
 }
 
 func (r *fakeView) Index() uint64 { return r.index }
 
-func (r *fakeView) Run(num uint64) (*saltpeter.Run, bool) {
+func (r *fakeView) Run(num uint64) (*model.Run, bool) {
 	if num == 0 || num > uint64(len(r.runs)) || r.runs[num-1] == nil {
 		return nil, false
 	}
 	return r.runs[num-1], true
 }
 
-func (r *fakeView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
+func (r *fakeView) Runs(before uint64, yield func(*model.Run) bool) {
 	for _, run := range slices.Backward(r.runs) {
 		if run != nil && (before == 0 || run.Num < before) && !yield(run) {
 			return
@@ -36,11 +36,11 @@ func (r *fakeView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (r *fakeView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
-	r.Runs(before, func(run *saltpeter.Run) bool { return run.Job != job || yield(run) })
+func (r *fakeView) RunsOfJob(job string, before uint64, yield func(*model.Run) bool) {
+	r.Runs(before, func(run *model.Run) bool { return run.Job != job || yield(run) })
 }
 
-func (r *fakeView) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) bool) {
+func (r *fakeView) TargetsOf(num uint64, from uint32, yield func(model.Target) bool) {
 	for _, t := range r.targets[num][from:] {
 		if !yield(t) {
 			return
@@ -48,15 +48,15 @@ func (r *fakeView) TargetsOf(num uint64, from uint32, yield func(saltpeter.Targe
 	}
 }
 
-func (r *fakeView) Outcomes(num uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
-	r.TargetsOf(num, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+func (r *fakeView) Outcomes(num uint64, yield func(uint32, string, model.TargetState) bool) {
+	r.TargetsOf(num, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
 // updateRun replaces a run with a modified copy, as the replicated state does.
-func (r *fakeView) updateRun(num uint64, modify func(*saltpeter.Run, []saltpeter.Target)) {
+func (r *fakeView) updateRun(num uint64, modify func(*model.Run, []model.Target)) {
 	run, targets := *r.runs[num-1], slices.Clone(r.targets[num])
 	modify(&run, targets)
-	run.Counts = saltpeter.Counts{}
+	run.Counts = model.Counts{}
 	for _, t := range targets {
 		run.Counts[t.State]++
 	}
@@ -70,12 +70,12 @@ func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 	if len(r.runs) == 0 || rnd.IntN(3) == 0 {
 		num := uint64(len(r.runs) + 1)
 		job := fmt.Sprint("job", rnd.IntN(4))
-		r.runs = append(r.runs, &saltpeter.Run{
-			Num: num, ID: fmt.Sprint(num), Job: job, Group: job[3:], State: saltpeter.RunRunning, ClaimedMillis: now,
+		r.runs = append(r.runs, &model.Run{
+			Num: num, ID: fmt.Sprint(num), Job: job, Group: job[3:], State: model.RunRunning, ClaimedMillis: now,
 		})
 		for i := range 1 + rnd.IntN(3) {
-			r.targets[num] = append(r.targets[num], saltpeter.Target{
-				Ref:            saltpeter.TargetRef{Run: num, Target: uint32(i)},
+			r.targets[num] = append(r.targets[num], model.Target{
+				Ref:            model.TargetRef{Run: num, Target: uint32(i)},
 				Machine:        fmt.Sprint("m", i+rnd.IntN(2)*3),
 				LaunchedMillis: now,
 			})
@@ -86,14 +86,14 @@ func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 	if r.runs[num-1] == nil {
 		return num
 	}
-	r.updateRun(num, func(run *saltpeter.Run, targets []saltpeter.Target) {
+	r.updateRun(num, func(run *model.Run, targets []model.Target) {
 		for i := range targets {
-			targets[i].State = []saltpeter.TargetState{
-				saltpeter.Started, saltpeter.OK, saltpeter.Failed, saltpeter.Unreachable,
+			targets[i].State = []model.TargetState{
+				model.Started, model.OK, model.Failed, model.Unreachable,
 			}[rnd.IntN(4)]
 			targets[i].StartedMillis, targets[i].EndedMillis = now, now
 		}
-		run.State = []saltpeter.RunState{saltpeter.RunOK, saltpeter.RunFailed, saltpeter.RunKilled}[rnd.IntN(3)]
+		run.State = []model.RunState{model.RunOK, model.RunFailed, model.RunKilled}[rnd.IntN(3)]
 		run.EndedMillis = now
 	})
 	return num
@@ -137,7 +137,7 @@ func mustReadIndex(t *testing.T, x *Index, r *fakeView, now int64) (out indexCon
 func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		r := &fakeView{targets: map[uint64][]saltpeter.Target{}}
+		r := &fakeView{targets: map[uint64][]model.Target{}}
 		view := func(context.Context) (View, error) { return r, nil }
 		tracker := NewChangeTracker()
 		incremental := New(tracker, view)
@@ -175,7 +175,7 @@ func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 
 // The index must not outgrow the replicated state.
 func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
-	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
+	r := &fakeView{index: 1, targets: map[uint64][]model.Target{}}
 	tracker := NewChangeTracker()
 	x := New(tracker, func(context.Context) (View, error) { return r, nil })
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -197,18 +197,18 @@ func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
 // After startup, a machine that last ran long ago must appear eventually, and no step may exceed its budget.
 func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	const perStep = workPerStep/(workPerRun+1) + 1
-	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
+	r := &fakeView{index: 1, targets: map[uint64][]model.Target{}}
 	for num := uint64(1); num <= 2*perStep+1; num++ {
-		run := &saltpeter.Run{Num: num}
-		target := saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis}
+		run := &model.Run{Num: num}
+		target := model.Target{Machine: "busy", State: model.OK, StartedMillis: baseMillis}
 		if num == 1 {
 			target.Machine = "rare"
 		}
 		if num == 2 {
-			target.State = saltpeter.Failed
+			target.State = model.Failed
 		}
 		run.Counts[target.State]++
-		r.runs, r.targets[num] = append(r.runs, run), []saltpeter.Target{target}
+		r.runs, r.targets[num] = append(r.runs, run), []model.Target{target}
 	}
 	x := New(nil, func(context.Context) (View, error) { return r, nil })
 	if err := x.ForEachMachine(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
@@ -227,8 +227,8 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 func TestSummarizeJobLimitsStreak(t *testing.T) {
 	r := &fakeView{}
 	for num := range uint64(5000) {
-		r.runs = append(r.runs, &saltpeter.Run{
-			Num: num + 1, Job: "j", State: saltpeter.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10,
+		r.runs = append(r.runs, &model.Run{
+			Num: num + 1, Job: "j", State: model.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10,
 		})
 	}
 	if j := summarizeJob(r, "j"); j.InARow != MaxInARow || len(j.Recent) != maxRecent || j.Usual != 0 {
@@ -238,9 +238,9 @@ func TestSummarizeJobLimitsStreak(t *testing.T) {
 
 func TestUsualDurationIgnoresCatchUpRuns(t *testing.T) {
 	r := &fakeView{}
-	for i, cause := range []string{saltpeter.CauseTick, saltpeter.CauseCatchUp, saltpeter.CauseCatchUp} {
-		r.runs = append(r.runs, &saltpeter.Run{
-			Num: uint64(i + 1), Job: "j", State: saltpeter.RunOK, Cause: cause, ClaimedMillis: baseMillis,
+	for i, cause := range []string{model.CauseTick, model.CauseCatchUp, model.CauseCatchUp} {
+		r.runs = append(r.runs, &model.Run{
+			Num: uint64(i + 1), Job: "j", State: model.RunOK, Cause: cause, ClaimedMillis: baseMillis,
 			EndedMillis: baseMillis + 10,
 		})
 	}

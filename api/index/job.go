@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Job summarizes a job's recent runs.
@@ -29,10 +29,10 @@ type RecentRun struct {
 	ID    string
 	At    int64 // scheduled time, or else creation time, in Unix ms
 	Took  int64 // duration in ms; 0 until the run is finished
-	State saltpeter.RunState
-	// Failed reports whether the run counts as a failure of its job; see [saltpeter.Run.FailsJob].
+	State model.RunState
+	// Failed reports whether the run counts as a failure of its job; see [model.Run.FailsJob].
 	Failed bool
-	Class  saltpeter.RunClass
+	Class  model.RunClass
 
 	isCatchUp bool // the run was a late one, for machines that missed a scheduled run
 	isPartial bool // the run was limited to some of the job's machines
@@ -72,7 +72,7 @@ func (x *Index) Jobs(ctx context.Context, names []string, minIndex uint64) ([]*J
 func summarizeJob(view View, name string) *Job {
 	job := &Job{}
 	var streak runStreak
-	view.RunsOfJob(name, fromNewestRun, func(r *saltpeter.Run) bool {
+	view.RunsOfJob(name, fromNewestRun, func(r *model.Run) bool {
 		wasRetried := r.Attempt != nil && r.Attempt.Next != ""
 		if wasRetried {
 			return true // the retry is listed in place of this run
@@ -101,7 +101,7 @@ type runStreak struct {
 
 // addOlderRun extends the streak if r has the same outcome as the runs in it, and ends the streak otherwise. Add runs
 // from newest to oldest.
-func (s *runStreak) addOlderRun(r *saltpeter.Run) {
+func (s *runStreak) addOlderRun(r *model.Run) {
 	hasFinalOutcome := r.State.Final() && !r.TriedAgain() // TriedAgain includes a retry that is only planned
 	if s.ended || !hasFinalOutcome {
 		return
@@ -118,7 +118,7 @@ func (s *runStreak) addOlderRun(r *saltpeter.Run) {
 
 func (s *runStreak) mayGrow() bool { return !s.ended && s.length < MaxInARow }
 
-func toRecentRun(r *saltpeter.Run) RecentRun {
+func toRecentRun(r *model.Run) RecentRun {
 	scheduledMillis := r.Tick * 1000 // Tick is in Unix seconds, and 0 if the run was not scheduled
 	recent := RecentRun{
 		ID:        r.ID,
@@ -126,7 +126,7 @@ func toRecentRun(r *saltpeter.Run) RecentRun {
 		State:     r.State,
 		Failed:    r.FailsJob(),
 		Class:     r.Class(),
-		isCatchUp: r.Cause == saltpeter.CauseCatchUp,
+		isCatchUp: r.Cause == model.CauseCatchUp,
 		isPartial: len(r.Machines) > 0,
 	}
 	if r.State.Final() {
@@ -140,7 +140,7 @@ func medianDuration(runs []RecentRun) time.Duration {
 	var durations []int64
 	for _, r := range runs {
 		// Catch-up runs would distort the median: they have few machines, and can outnumber the scheduled runs.
-		if r.State == saltpeter.RunOK && !r.isCatchUp {
+		if r.State == model.RunOK && !r.isCatchUp {
 			durations = append(durations, max(r.Took, 1)) // 0 would mean unknown
 		}
 	}
@@ -162,7 +162,7 @@ func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 	var latest []time.Duration
 	for _, r := range slices.Backward(runs) {
 		ranOnAllMachines := !r.isCatchUp && !r.isPartial
-		if r.State == saltpeter.RunOK && ranOnAllMachines && len(latest) < latestRunCount {
+		if r.State == model.RunOK && ranOnAllMachines && len(latest) < latestRunCount {
 			latest = append(latest, time.Duration(max(r.Took, 1))*time.Millisecond)
 		}
 	}
@@ -181,4 +181,4 @@ func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 
 // RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If no machine was launched, it
 // returns when the run was created.
-func RunStartMillis(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }
+func RunStartMillis(r *model.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Machine summarizes a machine's recent results.
@@ -21,13 +21,13 @@ type Machine struct {
 type MachineResult struct {
 	Run       uint64 // the run's number
 	Began, At int64  // start and end in Unix ms; At is 0 until there is an outcome
-	State     saltpeter.TargetState
-	EndReason saltpeter.EndReason
+	State     model.TargetState
+	EndReason model.EndReason
 	Target    uint32 // the machine's position in the run
 }
 
 // recordResult adds or updates the machine's result in run r.
-func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
+func (m *Machine) recordResult(r *model.Run, t *model.Target) {
 	res := MachineResult{
 		Run:       r.Num,
 		Target:    t.Ref.Target,
@@ -55,10 +55,10 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }
 
 // lastSeenMillis returns when t's machine last reported during the run, in Unix milliseconds, or 0 if it never did.
-func lastSeenMillis(t *saltpeter.Target) int64 {
+func lastSeenMillis(t *model.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {
-	case saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut:
+	case model.OK, model.Failed, model.TimedOut:
 		// The cluster assumes a result for a machine that goes silent. Such a result is not a report.
 		if !t.Presumed {
 			return max(at, t.EndedMillis)

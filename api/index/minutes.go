@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The index counts the runs of the last hour by minute, for a chart. Recounting them on each read would be slow, so the
@@ -39,7 +39,7 @@ type minuteAndJobGroup struct {
 type countedRun struct {
 	num   uint64
 	key   minuteAndJobGroup
-	class saltpeter.RunClass
+	class model.RunClass
 }
 
 // RunCountsPerMinute returns the run counts for each minute of the last hour, oldest first. nowUnix is the current time
@@ -83,7 +83,7 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 		newestCounted = m.runs[oldLen-1].num
 	}
 
-	view.Runs(fromNewestRun, func(r *saltpeter.Run) bool {
+	view.Runs(fromNewestRun, func(r *model.Run) bool {
 		minute := r.ClaimedMillis / 60_000 // when the run was created
 		added := len(m.runs) - oldLen
 		if r.Num <= newestCounted || minute < firstMinute || added == maxCountedRuns {
@@ -134,22 +134,22 @@ func (m *runsPerMinuteCounter) adjustMinuteCount(entry *countedRun, delta int) {
 		m.counts[entry.key] = count
 	}
 	switch entry.class {
-	case saltpeter.ClassUnfinished, saltpeter.ClassOK:
+	case model.ClassUnfinished, model.ClassOK:
 		count.OK += delta
-	case saltpeter.ClassKilled:
+	case model.ClassKilled:
 		count.OK += delta
 		count.Killed += delta
-	case saltpeter.ClassFailed:
+	case model.ClassFailed:
 		count.Failed += delta
-	case saltpeter.ClassSkipped:
+	case model.ClassSkipped:
 		count.Skipped += delta
-	case saltpeter.ClassEmptyCatchUp:
+	case model.ClassEmptyCatchUp:
 		// A late run whose machines were still unavailable is not counted.
 	}
 }
 
 // updateRun updates the counts for a changed run, if that run is already counted.
-func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
+func (m *runsPerMinuteCounter) updateRun(r *model.Run) {
 	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int {
 		return cmp.Compare(entry.num, num)
 	})

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Need identifies the permission that a route or page requires.
@@ -44,40 +44,40 @@ type permission struct {
 	description string
 	// minRole is the lowest role that may perform the action. With the setting "api_read: open", anonymous callers
 	// count as RoleViewer.
-	minRole saltpeter.Role
+	minRole model.Role
 }
 
 // isWrite reports whether the permission is for a write, which is any action that requires a higher role than viewer.
-func (p permission) isWrite() bool { return p.minRole > saltpeter.RoleViewer }
+func (p permission) isWrite() bool { return p.minRole > model.RoleViewer }
 
 // permissions maps each Need to its permission. docs/security.md shows the same table.
 var permissions = [...]permission{
-	NeedRead:  {"read jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
-	NeedStart: {"start runs", saltpeter.RoleOperator},
-	NeedKill:  {"kill runs", saltpeter.RoleOperator},
+	NeedRead:  {"read jobs, runs, output, status, members, metrics", model.RoleViewer},
+	NeedStart: {"start runs", model.RoleOperator},
+	NeedKill:  {"kill runs", model.RoleOperator},
 	NeedMaintenance: {
 		"start and end maintenance, pause and resume jobs, mark failures as known",
-		saltpeter.RoleOperator,
+		model.RoleOperator,
 	},
-	NeedDiagnose: {"ping machines, check them with doctor, and test notifications", saltpeter.RoleOperator},
-	needMatch:    {"match any expression against machines, including their pillars", saltpeter.RoleAdmin},
-	needExec:     {"run arbitrary commands on machines", saltpeter.RoleAdmin},
-	needTokens:   {"list, create and revoke tokens", saltpeter.RoleAdmin},
+	NeedDiagnose: {"ping machines, check them with doctor, and test notifications", model.RoleOperator},
+	needMatch:    {"match any expression against machines, including their pillars", model.RoleAdmin},
+	needExec:     {"run arbitrary commands on machines", model.RoleAdmin},
+	needTokens:   {"list, create and revoke tokens", model.RoleAdmin},
 	NeedCluster: {
 		"change the cluster: members, leadership, configuration, snapshots and everything else",
-		saltpeter.RoleAdmin,
+		model.RoleAdmin,
 	},
 }
 
 // noRole is the role of a caller that is not authenticated. It is lower than every real role.
-const noRole saltpeter.Role = 0
+const noRole model.Role = 0
 
 // authorize returns an error unless the caller has the given permission. It logs rejected requests.
 func (c *apiCall) authorize(need Need) error {
 	c.need = need
 	err := c.checkAccess(need)
-	switch saltpeter.CodeOf(err) {
-	case saltpeter.CodeUnauthenticated, saltpeter.CodeForbidden, saltpeter.CodeTooMany:
+	switch model.CodeOf(err) {
+	case model.CodeUnauthenticated, model.CodeForbidden, model.CodeTooMany:
 		c.srv.rejections.record(c.ctx(), c, err)
 	}
 	return err
@@ -104,8 +104,8 @@ func (c *apiCall) checkAccess(need Need) error {
 	if err != nil {
 		return err
 	}
-	if caller.role == noRole && perm.minRole == saltpeter.RoleViewer && view.Settings().APIRead == "open" {
-		caller.role = saltpeter.RoleViewer
+	if caller.role == noRole && perm.minRole == model.RoleViewer && view.Settings().APIRead == "open" {
+		caller.role = model.RoleViewer
 		caller.authMethod = "api_read: open"
 	}
 	c.caller = caller
@@ -133,7 +133,7 @@ func (c *apiCall) checkAccess(need Need) error {
 // accessDeniedError returns an error that tells the caller why it lacks the permission perm.
 func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	if c.caller.role != noRole {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s",
+		return model.Errorf(model.CodeForbidden, "%s has the role %s, and this needs %s",
 			c.caller.name, c.caller.role, perm.minRole).
 			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s",
 				perm.description, perm.minRole, perm.minRole)
@@ -145,11 +145,11 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	}
 	if view.Revision().Number == 0 {
 		// A node that has just started has no settings yet, so it can neither accept nor finally reject the caller.
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no active configuration yet").
+		return model.Errorf(model.CodeUnavailable, "this node has no active configuration yet").
 			WithHint("it is starting, or its files have errors: " +
 				"see spctl status and spctl config check on the node itself")
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnauthenticated,
+	return model.Errorf(model.CodeUnauthenticated,
 		"this needs a token of the role %s or higher, and none was given", perm.minRole).
 		WithHint("%s", c.tokenHint())
 }
@@ -157,14 +157,14 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 // notClusterMemberError returns the error for an unauthenticated caller while this node is not a working member of a
 // cluster. It hides the cause, and only explains how an admin can look it up.
 func (c *apiCall) notClusterMemberError() error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
+	return model.Errorf(model.CodeUnavailable, "this node is not part of a cluster").
 		WithHint("as root or a member of the group saltpeter, check the status or create a cluster:\n"+
 			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.adminSocketURL())
 }
 
 // rateLimitError returns the error for a caller that must wait before it tries again.
 func rateLimitError(wait time.Duration, format string, args ...any) error {
-	e := saltpeter.Errorf(saltpeter.CodeTooMany, format, args...)
+	e := model.Errorf(model.CodeTooMany, format, args...)
 	return &httpError{retryAfter: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
 }
 
@@ -191,7 +191,7 @@ func (c *apiCall) checkLoopbackHost() error {
 		return nil
 	}
 
-	return saltpeter.Errorf(saltpeter.CodeForbidden,
+	return model.Errorf(model.CodeForbidden,
 		"the Host header names %q, but loopback requests without a token must use this node's own name", host).
 		WithHint("use http://127.0.0.1, http://localhost or a token; " +
 			"a proxy on this host can connect to another address of the node")

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -26,7 +26,7 @@ import (
 func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 	t.Helper()
 	n := apitest.SampleNode()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
 	tokens := map[string]string{"": "", "unknown": "sp_" + strings.Repeat("a", 48)}
 	h := newServer(t, n).Handler(server.OriginSocket)
 	for name, role := range map[string]string{
@@ -44,13 +44,13 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 		t.Fatalf("revoke token: status = %d, want 200", resp.StatusCode)
 	}
 	tokens["expired"] = "sp_" + strings.Repeat("b", 48)
-	expired := saltpeter.Token{
+	expired := model.Token{
 		Name:          "expired",
-		Role:          saltpeter.RoleAdmin,
-		Hash:          saltpeter.DigestOf([]byte(tokens["expired"])),
+		Role:          model.RoleAdmin,
+		Hash:          model.DigestOf([]byte(tokens["expired"])),
 		ExpiresMillis: n.Now().UnixMilli(),
 	}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, expired); err != nil {
+	if _, err := n.PutToken(t.Context(), model.Actor{}, expired); err != nil {
 		t.Fatal(err)
 	}
 	return n, tokens
@@ -60,7 +60,7 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 type fakeMembers struct{ server.Members }
 
 func (fakeMembers) Cluster(context.Context) (api.Cluster, error) { return api.Cluster{}, nil }
-func (fakeMembers) Transfer(context.Context, saltpeter.Actor, string) (api.Transferred, error) {
+func (fakeMembers) Transfer(context.Context, model.Actor, string) (api.Transferred, error) {
 	return api.Transferred{}, nil
 }
 
@@ -73,7 +73,7 @@ func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched,
 	return api.Matched{}, nil
 }
 
-func (f fakeMachines) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+func (f fakeMachines) MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error) {
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
@@ -120,7 +120,7 @@ func TestAccessMatrix(t *testing.T) {
 		for _, route := range routes {
 			for _, cred := range []string{"", "viewer", "operator", "admin", "unknown", "revoked", "expired"} {
 				n, tokens := newNodeWithTokens(t)
-				n.Configure(func(s *saltpeter.Settings) { s.Auth, s.APIRead = mode.auth, mode.apiRead })
+				n.Configure(func(s *model.Settings) { s.Auth, s.APIRead = mode.auth, mode.apiRead })
 				s, err := server.New(server.Config{
 					Node: n, Cluster: fakeMembers{}, Machines: fakeMachines{}, Now: n.Now,
 				})
@@ -232,9 +232,9 @@ func FuzzAuthorization(f *testing.F) {
 		f.Add(seed)
 	}
 	n := apitest.SampleNode()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
-	token := saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.DigestOf([]byte(good))}
-	if _, err := n.PutToken(context.Background(), saltpeter.Actor{}, token); err != nil {
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
+	token := model.Token{Name: "ci", Role: model.RoleAdmin, Hash: model.DigestOf([]byte(good))}
+	if _, err := n.PutToken(context.Background(), model.Actor{}, token); err != nil {
 		f.Fatal(err)
 	}
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
@@ -259,7 +259,7 @@ func FuzzAuthorization(f *testing.F) {
 func TestAccessWithoutLeader(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader answered in time"))
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for _, test := range []struct {
 		cred, request string
@@ -290,12 +290,12 @@ func testRateLimits(t *testing.T) {
 		resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"])
 		code = resp.StatusCode
 	}
-	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany ||
+	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != model.CodeTooMany ||
 		!strings.Contains(p.Detail, "too many tokens from this address were refused") ||
 		resp.Header.Get("Retry-After") == "0" {
 		t.Errorf("status %d after %d tries, %+v, want 429 after at least 10 bad tokens", code, tries, p)
 	}
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader answered in time"))
 	code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
 	n.InjectError(nil)
 	if code != 429 {
@@ -341,8 +341,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 	defer resp.Body.Close()
-	viewerHash := saltpeter.DigestOf([]byte(tokens["viewer"]))
-	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "root"}, viewerHash); err != nil {
+	viewerHash := model.DigestOf([]byte(tokens["viewer"]))
+	if _, err := n.RevokeToken(t.Context(), model.Actor{Name: "root"}, viewerHash); err != nil {
 		t.Fatal(err)
 	}
 	// Read to the end. If the stream stays open, the test times out.
@@ -372,8 +372,8 @@ func TestLoopbackRejectsForeignHost(t *testing.T) {
 	if got := statusFor("evil.example:8888", ""); got != 401 {
 		t.Errorf("foreign host without a token: status = %d, want 401", got)
 	}
-	for _, allowAnonymous := range []func(s *saltpeter.Settings){
-		func(s *saltpeter.Settings) { s.APIRead = "open" }, func(s *saltpeter.Settings) { s.Auth = "none" },
+	for _, allowAnonymous := range []func(s *model.Settings){
+		func(s *model.Settings) { s.APIRead = "open" }, func(s *model.Settings) { s.Auth = "none" },
 	} {
 		n.Configure(allowAnonymous)
 		for host, want := range map[string]int{
@@ -514,7 +514,7 @@ func (fakeBackups) Save(context.Context, io.Writer, api.SaveOptions) error { ret
 // One reader can't use all stream slots, and all readers together can't block an admin's backup.
 func TestStreamLimitsPerCaller(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
-	n.Configure(func(s *saltpeter.Settings) { s.APIRead = "open" })
+	n.Configure(func(s *model.Settings) { s.APIRead = "open" })
 	s, err := server.New(server.Config{Node: n, Backups: fakeBackups{}, Now: n.Now, MaxStreams: 8})
 	if err != nil {
 		t.Fatal(err)
@@ -572,12 +572,12 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	fresh := "sp_" + strings.Repeat("d", 48)
-	freshToken := saltpeter.Token{Name: "fresh", Role: saltpeter.RoleOperator, Hash: saltpeter.DigestOf([]byte(fresh))}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, freshToken); err != nil {
+	freshToken := model.Token{Name: "fresh", Role: model.RoleOperator, Hash: model.DigestOf([]byte(fresh))}
+	if _, err := n.PutToken(t.Context(), model.Actor{}, freshToken); err != nil {
 		t.Fatal(err)
 	}
-	operatorHash := saltpeter.DigestOf([]byte(tokens["operator"]))
-	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{}, operatorHash); err != nil {
+	operatorHash := model.DigestOf([]byte(tokens["operator"]))
+	if _, err := n.RevokeToken(t.Context(), model.Actor{}, operatorHash); err != nil {
 		t.Fatal(err)
 	}
 	s, err := server.New(server.Config{Node: laggingNode{n, old}, Now: n.Now})
@@ -602,9 +602,9 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 type leaderLosingNode struct{ *apitest.Node }
 
 func (n leaderLosingNode) LiftWindow(
-	ctx context.Context, by saltpeter.Actor, filter saltpeter.WindowFilter,
-) (int, []saltpeter.Window, error) {
-	defer n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	ctx context.Context, by model.Actor, filter model.WindowFilter,
+) (int, []model.Window, error) {
+	defer n.InjectError(model.Errorf(model.CodeNoLeader, "no leader"))
 	return n.Node.LiftWindow(ctx, by, filter)
 }
 
@@ -649,23 +649,23 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 func TestActorIdentifiesTokenAndOwnerOfKeys(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	n.AddJob("deploy", nil)
-	hashOf := func(secret string) saltpeter.Digest { return saltpeter.DigestOf([]byte(secret)) }
+	hashOf := func(secret string) model.Digest { return model.DigestOf([]byte(secret)) }
 	operator, session := tokens["operator"], api.NewSecret()
-	sessionToken := saltpeter.Token{Name: "ann-k3xq7a", Role: saltpeter.RoleOperator, Hash: hashOf(session)}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "sign-on 10.0.0.1:1"}, sessionToken); err != nil {
+	sessionToken := model.Token{Name: "ann-k3xq7a", Role: model.RoleOperator, Hash: hashOf(session)}
+	if _, err := n.PutToken(t.Context(), model.Actor{Origin: "sign-on 10.0.0.1:1"}, sessionToken); err != nil {
 		t.Fatal(err)
 	}
 
 	for _, test := range []struct {
 		name, header string
 		origin       server.Origin
-		wantHash     saltpeter.Digest
+		wantHash     model.Digest
 		wantPrefix   string
 	}{
 		{"token", "Authorization: Bearer " + operator, server.OriginNetwork, hashOf(operator), "token operator "},
 		{"session", "Cookie: saltpeter=" + session, server.OriginNetwork, hashOf(session), "person ann "},
-		{"login", "Accept: */*", server.OriginSocket, saltpeter.Digest{}, "login unknown user "},
-		{"login with a token", "Authorization: Bearer " + operator, server.OriginSocket, saltpeter.Digest{},
+		{"login", "Accept: */*", server.OriginSocket, model.Digest{}, "login unknown user "},
+		{"login with a token", "Authorization: Bearer " + operator, server.OriginSocket, model.Digest{},
 			"token operator "},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -686,7 +686,7 @@ func TestOnlyAdminsSeeTokenEventsAndPushUnrestricted(t *testing.T) {
 	for _, role := range []string{"viewer", "operator", "admin"} {
 		t.Run(role, func(t *testing.T) {
 			n, tokens := newNodeWithTokens(t)
-			n.AddEvents(saltpeter.Event{Type: saltpeter.EventTokenCreated, Text: "deploy (admin)"})
+			n.AddEvents(model.Event{Type: model.EventTokenCreated, Text: "deploy (admin)"})
 			h := newServer(t, n).Handler(server.OriginNetwork)
 			request := func(method, path, body string) string {
 				resp := doRequest(h, method, "/api/v1/"+path, body, "Authorization: Bearer "+tokens[role])
@@ -713,7 +713,7 @@ func TestOnlyAdminsSeeTokenEventsAndPushUnrestricted(t *testing.T) {
 
 func TestViewerDoesNotSeeHeartbeatURL(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
-	n.AddJob("beat", func(j *saltpeter.JobStatus) {
+	n.AddJob("beat", func(j *model.JobStatus) {
 		j.Job.HeartbeatURL = "https://hc.example/s3cret"
 		j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/s3cret"}`)
 	})

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // getUserActivityLog lists what users have done, such as starting or killing runs, newest first.
@@ -35,7 +35,7 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 			c.recordParamError(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
 		}
 		if kind == api.ActionToken && !query.Tokens {
-			c.recordParamError(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s",
+			c.recordParamError(model.Errorf(model.CodeForbidden, "listing tokens needs the role %s",
 				permissions[needTokens].minRole))
 		}
 	}

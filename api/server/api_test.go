@@ -17,11 +17,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newServer returns a Server for the fake node n.
@@ -154,14 +154,14 @@ func TestGoldenResponses(t *testing.T) {
 	}
 }
 
-// declaredCodes returns the error codes that the root package declares, by parsing its source.
-func declaredCodes(t *testing.T) []saltpeter.ErrorCode {
+// declaredCodes returns the error codes that package model declares, by parsing its source.
+func declaredCodes(t *testing.T) []model.ErrorCode {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), "../../error.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "../../internal/model/error.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var codes []saltpeter.ErrorCode
+	var codes []model.ErrorCode
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
 		if !ok || len(spec.Values) != 1 || !strings.HasPrefix(spec.Names[0].Name, "Code") {
@@ -171,7 +171,7 @@ func declaredCodes(t *testing.T) []saltpeter.ErrorCode {
 		if err != nil {
 			t.Fatal(err)
 		}
-		codes = append(codes, saltpeter.ErrorCode(text))
+		codes = append(codes, model.ErrorCode(text))
 		return true
 	})
 	return codes
@@ -180,9 +180,9 @@ func declaredCodes(t *testing.T) []saltpeter.ErrorCode {
 func TestErrorCodesMapToStatuses(t *testing.T) {
 	codes := declaredCodes(t)
 	if len(codes) < 10 {
-		t.Fatalf("found only %d codes in the root package", len(codes))
+		t.Fatalf("found only %d codes in package model", len(codes))
 	}
-	want := map[saltpeter.ErrorCode]int{
+	want := map[model.ErrorCode]int{
 		"invalid":         400,
 		"not-found":       404,
 		"conflict":        409,
@@ -199,7 +199,7 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 	}
 	for _, code := range codes {
 		n := apitest.SampleNode()
-		n.InjectError(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
+		n.InjectError(model.Errorf(code, "it went wrong").WithHint("mend it"))
 		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 		p := mustReadProblem(t, resp)
 		if resp.StatusCode != want[code] {
@@ -222,8 +222,8 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 // panickingNode panics in Source, before a response has started, and in its feed, in the middle of a response.
 type panickingNode struct{ *apitest.Node }
 
-func (panickingNode) Source(string, saltpeter.Digest) string { panic("no such thing") }
-func (panickingNode) Events() summary.Feed                   { return panickingFeed{} }
+func (panickingNode) Source(string, model.Digest) string { panic("no such thing") }
+func (panickingNode) Events() summary.Feed               { return panickingFeed{} }
 
 type panickingFeed struct{ summary.Feed }
 
@@ -240,7 +240,7 @@ func TestHandlerPanicIsReported(t *testing.T) {
 	}
 	h := s.Handler(server.OriginSocket)
 	p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs", ""))
-	if p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
+	if p.Code != model.CodeInternal || p.RequestID != "req-1" {
 		t.Errorf("problem = %+v, want CodeInternal with the request ID", p)
 	}
 	defer func() {
@@ -260,7 +260,7 @@ func TestHandlerPanicIsReported(t *testing.T) {
 // first.
 func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 	n := apitest.SampleNode()
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeTimeout, "it went wrong"))
+	n.InjectError(model.Errorf(model.CodeTimeout, "it went wrong"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	for _, test := range []struct {
 		method, path, header string
@@ -278,7 +278,7 @@ func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 		}
 		resp := doRequest(h, test.method, "/api/v1/"+test.path, body, test.header)
 		p := mustReadProblem(t, resp)
-		if p.Code != saltpeter.CodeTimeout || p.Retryable != test.retry ||
+		if p.Code != model.CodeTimeout || p.Retryable != test.retry ||
 			(resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
 			t.Errorf("%s %s %s: problem = %+v, want a timeout, retryable only if idempotent",
 				test.method, test.path, test.header, p)
@@ -392,11 +392,11 @@ func TestHTTPMethodsAndContentTypes(t *testing.T) {
 	}
 	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x",
 		"Content-Type: application/x-www-form-urlencoded")
-	if p := mustReadProblem(t, resp); resp.StatusCode != 415 || p.Code != saltpeter.CodeInvalid {
+	if p := mustReadProblem(t, resp); resp.StatusCode != 415 || p.Code != model.CodeInvalid {
 		t.Errorf("form body: got %d %+v, want 415 and CodeInvalid", resp.StatusCode, p)
 	}
 	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Sec-Fetch-Site: cross-site")
-	if p := mustReadProblem(t, resp); resp.StatusCode != 403 || p.Code != saltpeter.CodeForbidden {
+	if p := mustReadProblem(t, resp); resp.StatusCode != 403 || p.Code != model.CodeForbidden {
 		t.Errorf("cross-origin request: got %d %+v, want 403 and CodeForbidden", resp.StatusCode, p)
 	}
 }
@@ -408,8 +408,8 @@ func TestPaginationIsStable(t *testing.T) {
 		n := apitest.SampleNode()
 		for i := range 3 {
 			name := strconv.Itoa(i)
-			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: name, FromMillis: n.Now().UnixMilli()})
-			if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: name}); err != nil {
+			n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: name, FromMillis: n.Now().UnixMilli()})
+			if _, err := n.PutToken(t.Context(), model.Actor{}, model.Token{Name: name}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -494,7 +494,7 @@ func TestIdempotencyKey(t *testing.T) {
 
 func TestReadConsistencyWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	resp := doRequest(h, "GET", "/api/v1/jobs", "")
 	if resp.StatusCode != 503 || resp.Header.Get("X-Saltpeter-Known-Leader") != "false" {

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file finds out who sent a request. Admins on the unix socket need no credentials. Other callers identify
@@ -19,12 +19,12 @@ import (
 
 // principal describes who sent a request: an authenticated user or token, or an anonymous caller.
 type principal struct {
-	role       saltpeter.Role   // noRole if the caller is not authenticated
-	name       string           // token name, user name or "anonymous"
-	authMethod string           // "token", "cookie", "socket", "auth: none", "api_read: open"
-	limitKey   string           // identifies the caller in rate limits and stream limits
-	tokenHash  saltpeter.Digest // set if name is a token's name
-	hasToken   bool             // true if a token authenticated the caller
+	role       model.Role   // noRole if the caller is not authenticated
+	name       string       // token name, user name or "anonymous"
+	authMethod string       // "token", "cookie", "socket", "auth: none", "api_read: open"
+	limitKey   string       // identifies the caller in rate limits and stream limits
+	tokenHash  model.Digest // set if name is a token's name
+	hasToken   bool         // true if a token authenticated the caller
 	// groups restricts the caller to the jobs of these groups. Empty means all groups. The state machine enforces the
 	// restriction.
 	groups []string
@@ -46,7 +46,7 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 		caller.name = socketUser.name
 		caller.limitKey = socketUser.limitKey
 		if socketUser.isAdmin {
-			caller.role = saltpeter.RoleAdmin
+			caller.role = model.RoleAdmin
 			caller.authMethod = "socket"
 			return caller, nil
 		}
@@ -55,7 +55,7 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 	hash, present, parseErr := c.requestTokenHash() // also sets c.fromCookie
 	if view.Settings().Auth == "none" {
 		// Authentication is off, so everyone is an admin. A token only supplies the caller's name.
-		caller.role = saltpeter.RoleAdmin
+		caller.role = model.RoleAdmin
 		caller.authMethod = "auth: none"
 		token, found := findToken(view, hash)
 		if found && parseErr == nil && token.ValidAt(c.now().UnixMilli()) {
@@ -107,7 +107,7 @@ func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr er
 		return nil
 	}
 	wait := c.srv.authFailures.Take(limitKey) // counts this failure; positive if there were too many
-	if wait > 0 && saltpeter.CodeOf(tokenErr) == saltpeter.CodeUnauthenticated {
+	if wait > 0 && model.CodeOf(tokenErr) == model.CodeUnauthenticated {
 		return rateLimitError(wait, "too many tokens from this address were refused; the last one: %w", tokenErr)
 	}
 	return tokenErr
@@ -115,7 +115,7 @@ func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr er
 
 // lookupValidToken returns the token with the given hash. It returns an error if the token is unknown, revoked or
 // expired. limitKey is the client's key in the rate limiter for failed authentications.
-func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, limitKey string) (saltpeter.Token, error) {
+func (c *apiCall) lookupValidToken(view summary.View, hash model.Digest, limitKey string) (model.Token, error) {
 	token, ok := findToken(view, hash)
 
 	// A new token may not have reached this node yet, so catch up with the leader and look again. A client with too
@@ -126,7 +126,7 @@ func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, lim
 			return token, c.notClusterMemberError()
 		}
 		if err != nil {
-			return token, saltpeter.Errorf(saltpeter.CodeUnavailable,
+			return token, model.Errorf(model.CodeUnavailable,
 				"this node does not know the token and can't reach a leader to check it: %w", err).
 				WithHint("try again, or run spctl status on the node itself, through its unix socket")
 		}
@@ -134,20 +134,20 @@ func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, lim
 	}
 
 	if !ok {
-		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
+		return token, model.Errorf(model.CodeUnauthenticated, "the token does not belong to this cluster").
 			WithHint("%s", c.tokenHint())
 	}
 	return token, c.checkTokenValid(&token)
 }
 
 // checkTokenValid returns an error if the token has been revoked or has expired.
-func (c *apiCall) checkTokenValid(token *saltpeter.Token) error {
+func (c *apiCall) checkTokenValid(token *model.Token) error {
 	switch {
 	case token.RevokedMillis != 0:
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
+		return model.Errorf(model.CodeUnauthenticated, "token %s was revoked at %s",
 			token.Name, formatUnixMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
 	case !token.ValidAt(c.now().UnixMilli()):
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
+		return model.Errorf(model.CodeUnauthenticated, "token %s expired at %s",
 			token.Name, formatUnixMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:
 		return nil
@@ -200,7 +200,7 @@ func (c *apiCall) recheckToken(view summary.View) error {
 	token, ok := findToken(view, c.caller.tokenHash)
 	if !ok {
 		// The token was revoked so long ago that it has been deleted.
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").
+		return model.Errorf(model.CodeUnauthenticated, "the token is no longer valid in this cluster").
 			WithHint("%s", c.tokenHint())
 	}
 	return c.checkTokenValid(&token)

@@ -5,17 +5,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // BenchmarkJobPage encodes a page of 50 jobs like listJobs does, without HTTP.
 func BenchmarkJobPage(b *testing.B) {
-	jobs := make([]saltpeter.JobStatus, 50)
+	jobs := make([]model.JobStatus, 50)
 	for i := range jobs {
-		jobs[i].Job = &saltpeter.Job{
+		jobs[i].Job = &model.Job{
 			Name: fmt.Sprintf("job%02d", i), Group: "main", Command: "true", Targets: []string{"*"}, TargetType: "glob",
-			Schedule: saltpeter.Schedule{
+			Schedule: model.Schedule{
 				Sec:      "0",
 				Min:      fmt.Sprint(i),
 				Hour:     "*/2",
@@ -26,8 +26,8 @@ func BenchmarkJobPage(b *testing.B) {
 				Timezone: "Europe/Bucharest",
 			},
 		}
-		jobs[i].LastRun = &saltpeter.Run{
-			ID: "job_1", Job: jobs[i].Job.Name, State: saltpeter.RunOK, Counts: saltpeter.Counts{saltpeter.OK: 3},
+		jobs[i].LastRun = &model.Run{
+			ID: "job_1", Job: jobs[i].Job.Name, State: model.RunOK, Counts: model.Counts{model.OK: 3},
 		}
 	}
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)

@@ -16,7 +16,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -40,10 +40,10 @@ func (c *apiCall) decodeBody(dst any) error { return c.decodeBodyWithLimit(dst, 
 func (c *apiCall) decodeBodyWithLimit(dst any, limit int64) error {
 	raw, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, limit))
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return saltpeter.Errorf(saltpeter.CodeTooLarge, "the body has more than %d bytes", tooLarge.Limit)
+		return model.Errorf(model.CodeTooLarge, "the body has more than %d bytes", tooLarge.Limit)
 	}
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "read body: %w", err)
+		return model.Errorf(model.CodeInvalid, "read body: %w", err)
 	}
 
 	if len(bytes.TrimSpace(raw)) == 0 {
@@ -64,7 +64,7 @@ func requireJSONContentType(contentType string) error {
 	}
 	return &httpError{
 		status: http.StatusUnsupportedMediaType,
-		err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
+		err: model.Errorf(model.CodeInvalid, "content type %q is not supported", contentType).
 			WithHint("send JSON with the header Content-Type: application/json"),
 	}
 }
@@ -79,7 +79,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 		return malformedJSONError(raw, err)
 	}
 
-	bodyErr := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
+	bodyErr := model.Errorf(model.CodeInvalid, "the body has invalid fields")
 	fields := fieldsByJSONKey(dst)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		if len(bodyErr.Problems) == maxBodyProblems {
@@ -87,7 +87,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 		}
 		field, known := fields[key]
 		if !known {
-			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
+			bodyErr.Problems = append(bodyErr.Problems, model.Problem{
 				Path:    "/" + escapeJSONPointer(key),
 				Message: "unknown key",
 				Hint:    "allowed: " + strings.Join(slices.Sorted(maps.Keys(fields)), ", "),
@@ -95,7 +95,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 			continue
 		}
 		if err := json.Unmarshal(object[key], field); err != nil {
-			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
+			bodyErr.Problems = append(bodyErr.Problems, model.Problem{
 				Path: "/" + escapeJSONPointer(key), Message: describeJSONTypeError(err),
 			})
 		}
@@ -131,7 +131,7 @@ func fieldsByJSONKey(dst any) map[string]any {
 func malformedJSONError(raw []byte, err error) error {
 	syntaxErr, ok := errors.AsType[*json.SyntaxError](err)
 	if !ok {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not a JSON object")
+		return model.Errorf(model.CodeInvalid, "the body is not a JSON object")
 	}
 
 	offset := max(syntaxErr.Offset, 0)
@@ -140,8 +140,8 @@ func malformedJSONError(raw []byte, err error) error {
 	lineStart := bytes.LastIndexByte(before, '\n') + 1
 	col := max(len(before)-lineStart, 1)
 
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not valid JSON: %w", err)
-	e.Problems = []saltpeter.Problem{{Line: line, Col: col, Message: err.Error()}}
+	e := model.Errorf(model.CodeInvalid, "the body is not valid JSON: %w", err)
+	e.Problems = []model.Problem{{Line: line, Col: col, Message: err.Error()}}
 	return e
 }
 
@@ -213,8 +213,8 @@ func checkMachineSelection(names []string) ([]string, error) {
 // invalidFieldError returns the error for an invalid field of the request body. key is the path to the field, such as
 // "note" or "machines/3". The hint may be empty.
 func invalidFieldError(key, message, hint string) error {
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
+	e := model.Errorf(model.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
 		WithHint("%s", hint)
-	e.Problems = []saltpeter.Problem{{Path: "/" + key, Message: message, Hint: hint}}
+	e.Problems = []model.Problem{{Path: "/" + key, Message: message, Hint: hint}}
 	return e
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestErrorListsFewOfManyUnknownKeys(t *testing.T) {
@@ -16,7 +16,7 @@ func TestErrorListsFewOfManyUnknownKeys(t *testing.T) {
 
 	err := decodeJSONObject(append(body, '}'), &struct{}{})
 
-	if invalid, ok := errors.AsType[*saltpeter.Error](err); !ok || len(invalid.Problems) != maxBodyProblems {
+	if invalid, ok := errors.AsType[*model.Error](err); !ok || len(invalid.Problems) != maxBodyProblems {
 		t.Errorf("error = %.200v, want one with %d problems", err, maxBodyProblems)
 	}
 }

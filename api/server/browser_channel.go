@@ -5,8 +5,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A browser gets to send a token only if the address in its bar is https or loopback. A client that forges the headers
@@ -42,7 +42,7 @@ func (c *apiCall) checkBrowserChannel() error {
 	if err != nil || view.Settings().TrustsNetwork() {
 		return err
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "a token would cross the network unencrypted").
+	return model.Errorf(model.CodeUnauthenticated, "a token would cross the network unencrypted").
 		WithHint("sign in at %s/ui/login", c.secureBaseURL())
 }
 

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // leaderConfirmTimeout limits how long a request waits for this node to catch up with the leader. It applies when a
@@ -31,11 +31,11 @@ type apiCall struct {
 	w          http.ResponseWriter
 	r          *http.Request
 	origin     Origin
-	actor      saltpeter.Actor // identifies the caller and the request in writes and logs
+	actor      model.Actor // identifies the caller and the request in writes and logs
 	params     queryParams
-	paramErr   error          // error for the first invalid parameter
-	need       Need           // permission that the route requires
-	minRole    saltpeter.Role // lowest role that has the permission
+	paramErr   error      // error for the first invalid parameter
+	need       Need       // permission that the route requires
+	minRole    model.Role // lowest role that has the permission
 	caller     principal
 	fromCookie bool // true if the token came from a cookie
 	// freshView is the up-to-date state that was read to check the caller's token, or nil. The request's first strongly
@@ -48,7 +48,7 @@ func (c *apiCall) ctx() context.Context { return c.r.Context() }
 
 func (c *apiCall) backend() *roleBackend { return c.srv.backendFor(c.caller.role) }
 
-func (c *apiCall) isAdmin() bool { return c.caller.role == saltpeter.RoleAdmin }
+func (c *apiCall) isAdmin() bool { return c.caller.role == model.RoleAdmin }
 
 // useCallersNode lets the request read what its caller's role may. Until then, it reads like a viewer.
 func (c *apiCall) useCallersNode() {
@@ -79,7 +79,7 @@ func (c *apiCall) readStateForRequest() (summary.View, error) {
 
 	view, err := c.readState(c.ctx(), stale)
 	if err == nil && view.Index() < minIndex {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d",
+		return nil, model.Errorf(model.CodeConflict, "this cluster has not reached index %d: it is at %d",
 			minIndex, view.Index()).
 			WithHint("use an X-Saltpeter-Index that this cluster returned")
 	}
@@ -100,7 +100,7 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 		view, err = c.node.Read(ctx, stale)
 	}
 	if err != nil {
-		if saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
+		if model.CodeOf(err) == model.CodeNoLeader {
 			c.setLeaderHeaders()
 			c.w.Header().Set("X-Saltpeter-Known-Leader", "false") // even if this node still remembers a leader
 		}

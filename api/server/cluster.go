@@ -3,12 +3,12 @@ package server
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Members lets the API inspect and change cluster membership. Its methods return a *saltpeter.Error for any error that
+// Members lets the API inspect and change cluster membership. Its methods return a *model.Error for any error that
 // may be shown to users.
 type Members interface {
 	// Cluster returns the status of every member. It does not wait long for members that don't respond.
@@ -17,17 +17,17 @@ type Members interface {
 	Health(ctx context.Context) (api.Health, error)
 	// Init makes this node the first member of a new cluster. The node restarts after responding. Unless force is set,
 	// Init fails if another cluster may already exist.
-	Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error)
+	Init(ctx context.Context, by model.Actor, force bool) (api.ClusterBegun, error)
 	// Moved records an admin's confirmation that this node has moved to a new address, and that no other node is
 	// running on a copy of its data directory.
-	Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error)
+	Moved(ctx context.Context, by model.Actor) (api.Member, error)
 	// Remove removes the member with the given name or ID from the cluster. With force, it proceeds even if the
 	// remaining cluster can't tolerate a failure, or if output on an unreachable member is lost.
-	Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error)
+	Remove(ctx context.Context, by model.Actor, node string, force bool) (api.Removed, error)
 	// Leave is like Remove, but removes this node.
-	Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error)
+	Leave(ctx context.Context, by model.Actor, force bool) (api.Removed, error)
 	// Transfer transfers leadership to the named member, or to the most up-to-date member if node is empty.
-	Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error)
+	Transfer(ctx context.Context, by model.Actor, node string) (api.Transferred, error)
 }
 
 func (c *apiCall) removeMember() error {

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // listConfigRevisions lists the revisions of the configuration, newest first.
@@ -46,7 +46,7 @@ func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error
 		return err
 	}
 
-	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
+	result.Problems = append([]model.Problem{}, result.Problems...) // encode nil as [], not null
 	return c.respond(http.StatusOK, api.Reloaded{
 		FilesRead: result,
 		Revision:  view.Revision().Number,

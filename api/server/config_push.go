@@ -7,9 +7,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxConfigPushSize limits the request body of a configuration push, in bytes.
@@ -65,7 +65,7 @@ func (c *apiCall) pushConfig() error {
 
 // previewConfigRestricted does a dry run for a user who is no admin, and refuses a real push.
 func (c *apiCall) previewConfigRestricted() (any, error) {
-	busy := saltpeter.Errorf(saltpeter.CodeTooMany, "the preview has waited too long for its turn and its upload").
+	busy := model.Errorf(model.CodeTooMany, "the preview has waited too long for its turn and its upload").
 		WithHint("try again, or use another node")
 	select {
 	case c.srv.previewSlot <- struct{}{}:
@@ -109,7 +109,7 @@ func (c *apiCall) push(body *api.PushBody, push api.ConfigPush) (any, error) {
 	push.ShowCommands = body.ShowCommands
 
 	result, err := c.node.PushConfig(c.ctx(), c.actor, push)
-	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
+	result.Problems = append([]model.Problem{}, result.Problems...) // encode nil as [], not null
 	return result, err
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // connTracker tracks a server's connections, so that shutdown can wait for them to close. During shutdown, it closes

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The cookies that hold a browser's token.
@@ -28,7 +28,7 @@ const defaultCookieLifetime = 90 * 24 * time.Hour
 const expireNow = -1
 
 // requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.
-func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err error) {
+func (c *apiCall) requestTokenHash() (hash model.Digest, present bool, err error) {
 	hash, present, err = parseBearerToken(c.r.Header)
 	if present {
 		return hash, present, err
@@ -50,7 +50,7 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 		if !api.IsSecret(cookie.Value) {
 			return hash, true, credentialsError("the cookie does not contain a token")
 		}
-		return saltpeter.DigestOf([]byte(cookie.Value)), true, nil
+		return model.DigestOf([]byte(cookie.Value)), true, nil
 	}
 	return hash, false, nil
 }
@@ -73,7 +73,7 @@ func (c *apiCall) checkSameSite() error {
 			return nil
 		}
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another site may not use your session").
+	return model.Errorf(model.CodeForbidden, "a page of another site may not use your session").
 		WithHint("programs send Authorization: Bearer sp_… and no cookie")
 }
 
@@ -105,12 +105,12 @@ func firstHeaderValue(list string) string {
 func crossOriginError(r *http.Request) error {
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	if r.Header.Get("Sec-Fetch-Site") != "" || err != nil || origin.Host == "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another origin may not change anything here")
+		return model.Errorf(model.CodeForbidden, "a page of another origin may not change anything here")
 	}
 
 	// Over plain HTTP, browsers don't send Sec-Fetch-Site. The write was then rejected only because Origin differs from
 	// Host, so the real cause may be a proxy that rewrites Host.
-	return saltpeter.Errorf(saltpeter.CodeForbidden,
+	return model.Errorf(model.CodeForbidden,
 		"the page is at %s, but the request that arrived is for %s: either the proxy changed the Host header, "+
 			"or this is a page of another site", origin.Host, r.Host).
 		WithHint("in nginx, use:\nproxy_set_header Host $http_host;")
@@ -131,9 +131,9 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	if err != nil {
 		return err
 	}
-	stored, ok := findToken(view, saltpeter.DigestOf([]byte(token)))
+	stored, ok := findToken(view, model.DigestOf([]byte(token)))
 	if !ok {
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
+		return model.Errorf(model.CodeUnauthenticated, "the token does not belong to this cluster").
 			WithHint("%s", c.tokenHint())
 	}
 	if err := c.checkTokenValid(&stored); err != nil {

@@ -9,7 +9,7 @@
 // connections, and waits for requests to finish before it returns.
 //
 // Invariants:
-//   - Every error is sent as application/problem+json, and its code is a saltpeter.ErrorCode.
+//   - Every error is sent as application/problem+json, and its code is a model.ErrorCode.
 //   - Every list has limit, cursor and next_cursor, and its pages are stable while items are added.
 //   - A read without ?consistency=stale sees every write that was acknowledged before it.
 //   - Every change to the replicated state has an actor.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // topicFilter selects the events of a stream. Each entry is a topic, such as "runs", "job:NAME" or "run:ID". An empty
@@ -38,7 +38,7 @@ func (c *apiCall) parseEventTopicFilter() topicFilter {
 	return out
 }
 
-func (f topicFilter) matches(e *saltpeter.Event) bool {
+func (f topicFilter) matches(e *model.Event) bool {
 	if len(f) == 0 {
 		return true
 	}
@@ -55,21 +55,21 @@ func (f topicFilter) matches(e *saltpeter.Event) bool {
 	})
 }
 
-func eventTopic(t saltpeter.EventType) string {
+func eventTopic(t model.EventType) string {
 	switch t {
-	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets,
-		saltpeter.EventLauncherError, saltpeter.EventKnownFailureSet, saltpeter.EventKnownFailureCleared,
-		saltpeter.EventRetryDropped, saltpeter.EventStartPlanned, saltpeter.EventStartDropped,
-		saltpeter.EventJobSucceeded, saltpeter.EventMachineKilled:
+	case model.EventRunClaimed, model.EventRunFinished, model.EventRunKilled, model.EventNoTargets,
+		model.EventLauncherError, model.EventKnownFailureSet, model.EventKnownFailureCleared,
+		model.EventRetryDropped, model.EventStartPlanned, model.EventStartDropped,
+		model.EventJobSucceeded, model.EventMachineKilled:
 		return "runs"
-	case saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance,
-		saltpeter.EventSoftTimeout:
+	case model.EventMachineStarted, model.EventMachineResult, model.EventMachineMaintenance,
+		model.EventSoftTimeout:
 		return "machines"
-	case saltpeter.EventOverlap, saltpeter.EventSkipped:
+	case model.EventOverlap, model.EventSkipped:
 		return "skips"
-	case saltpeter.EventWindowSet, saltpeter.EventWindowLifted:
+	case model.EventWindowSet, model.EventWindowLifted:
 		return "maintenance"
-	case saltpeter.EventAlertRaised, saltpeter.EventAlertEnded, saltpeter.EventOutput:
+	case model.EventAlertRaised, model.EventAlertEnded, model.EventOutput:
 		return "alerts"
 	default:
 		return "cluster"

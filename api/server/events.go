@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file streams the change feed, the ordered list of everything that happens in the cluster. Every node has a copy.
@@ -151,7 +151,7 @@ func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
 	}
 
 	count := 0
-	err = s.feed.Events(s.next, func(e saltpeter.Event) bool {
+	err = s.feed.Events(s.next, func(e model.Event) bool {
 		if count == eventBatchSize {
 			more = true
 			return false
@@ -168,8 +168,8 @@ func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
 }
 
 // mayReadEvent reports whether the caller may see e. Events about tokens need the right to list tokens.
-func (c *apiCall) mayReadEvent(e *saltpeter.Event) bool {
-	isAboutToken := e.Type == saltpeter.EventTokenCreated || e.Type == saltpeter.EventTokenRevoked
+func (c *apiCall) mayReadEvent(e *model.Event) bool {
+	isAboutToken := e.Type == model.EventTokenCreated || e.Type == model.EventTokenRevoked
 	return !isAboutToken || c.caller.role >= permissions[needTokens].minRole
 }
 
@@ -223,7 +223,7 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 	return err == nil && view.Epoch() == s.epoch
 }
 
-func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
+func toAPIEvent(epoch uint64, e *model.Event) api.Event {
 	out := api.Event{
 		ID:      eventID(epoch, e.Seq),
 		Type:    e.Type.String(),
@@ -238,18 +238,18 @@ func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
 		Text:    e.Text,
 		Request: e.Request,
 	}
-	if r := e.Report; r != nil && e.Type == saltpeter.EventAlertRaised {
+	if r := e.Report; r != nil && e.Type == model.EventAlertRaised {
 		out.Update = r.Update || r.Unsteady || r.Reminder
 	}
-	if e.Type == saltpeter.EventMachineResult {
+	if e.Type == model.EventMachineResult {
 		out.Code = &e.Code
 	}
-	if e.Type == saltpeter.EventRunFinished {
+	if e.Type == model.EventRunFinished {
 		out.OK = &e.OK
 		out.Counted = &e.Counted
 		out.Retry = api.Time(e.RetryMillis)
 	}
-	if e.Type == saltpeter.EventStartPlanned || e.Type == saltpeter.EventStartDropped {
+	if e.Type == model.EventStartPlanned || e.Type == model.EventStartDropped {
 		out.Planned = api.Time(e.Since) // for these events, Since is the planned time
 	}
 	return out

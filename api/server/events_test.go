@@ -11,20 +11,20 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-func sampleEvents() []saltpeter.Event {
-	return []saltpeter.Event{
-		{Type: saltpeter.EventRunClaimed, Job: "a", Run: "a_1"},
-		{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m1", State: "failed", Code: 7},
-		{Type: saltpeter.EventRunFinished, Job: "a", Run: "a_1", State: "failed", Counted: 1},
-		{Type: saltpeter.EventRunClaimed, Job: "b", Run: "b_2"},
-		{Type: saltpeter.EventSkipped, Job: "b", Text: "paused"},
-		{Type: saltpeter.EventWindowSet, Actor: "mira", Text: "all"},
-		{Type: saltpeter.EventNodeChanged, Text: "sp-2"},
+func sampleEvents() []model.Event {
+	return []model.Event{
+		{Type: model.EventRunClaimed, Job: "a", Run: "a_1"},
+		{Type: model.EventMachineResult, Job: "a", Run: "a_1", Machine: "m1", State: "failed", Code: 7},
+		{Type: model.EventRunFinished, Job: "a", Run: "a_1", State: "failed", Counted: 1},
+		{Type: model.EventRunClaimed, Job: "b", Run: "b_2"},
+		{Type: model.EventSkipped, Job: "b", Text: "paused"},
+		{Type: model.EventWindowSet, Actor: "mira", Text: "all"},
+		{Type: model.EventNodeChanged, Text: "sp-2"},
 	}
 }
 
@@ -51,8 +51,8 @@ func readEventIDs(t *testing.T, body io.Reader) string {
 func TestEventsFilterByTopic(t *testing.T) {
 	n := apitest.New()
 	n.AddEvents(sampleEvents()...)
-	n.AddEvents(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`},
-		saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: "10%"})
+	n.AddEvents(model.Event{Type: model.EventNodeChanged, Job: `c, "d"`},
+		model.Event{Type: model.EventNodeChanged, Job: "10%"})
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for query, want := range map[string]string{
 		"":                                   "1-1 1-2 1-3 1-4 1-5 1-6 1-7 1-8 1-9",
@@ -78,9 +78,9 @@ func TestEventsFilterByTopic(t *testing.T) {
 func TestEventsAboutOutputAndPlannedStarts(t *testing.T) {
 	n := apitest.New()
 	n.AddEvents(
-		saltpeter.Event{Type: saltpeter.EventOutput, Job: "a"},
-		saltpeter.Event{Type: saltpeter.EventStartPlanned, Job: "a", Since: 1804298400_000},
-		saltpeter.Event{Type: saltpeter.EventStartDropped, Job: "a", Since: 1804298400_000},
+		model.Event{Type: model.EventOutput, Job: "a"},
+		model.Event{Type: model.EventStartPlanned, Job: "a", Since: 1804298400_000},
+		model.Event{Type: model.EventStartDropped, Job: "a", Since: 1804298400_000},
 	)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for topic, want := range map[string]string{"alerts": "1-1", "runs": "1-2 1-3", "cluster": ""} {
@@ -97,8 +97,8 @@ func TestEventsAboutOutputAndPlannedStarts(t *testing.T) {
 
 func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
-	n.AddEvents(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"},
-		saltpeter.Event{Type: saltpeter.EventSkipped})
+	n.AddEvents(model.Event{Type: model.EventWindowSet, Actor: "mira", Request: "r-1"},
+		model.Event{Type: model.EventSkipped})
 	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
 		"/api/v1/events?follow=false&since=0", "").Body)
 	if got := string(body); err != nil || !strings.Contains(got, `"request_id":"r-1"`) ||
@@ -212,7 +212,7 @@ func TestEventStreamSendsPositionWithKeepAlive(t *testing.T) {
 		group.Go(func() {
 			time.Sleep(time.Second / 2)
 			for range 40 {
-				n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed})
+				n.AddEvents(model.Event{Type: model.EventRunClaimed})
 				time.Sleep(time.Second)
 			}
 			r.Close()
@@ -246,7 +246,7 @@ func TestOutputEventsResume(t *testing.T) {
 	run := n.AddRun("j", n.Now(), "m")
 	n.StartTarget(run.Num, 0)
 	n.AppendOutput(run.Num, 0, []byte("hello\n\xff"))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	path := "/api/v1/runs/" + run.ID + "/machines/m/output?format=sse"
 	for last, want := range map[string]string{"": "7 7", "6": "7 7", "7": "7"} {

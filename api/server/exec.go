@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -33,7 +33,7 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 	}
 
 	job := newExecJob(&body, view)
-	req := saltpeter.StartRequest{Job: job.Name, Key: key, Note: body.Note}
+	req := model.StartRequest{Job: job.Name, Key: key, Note: body.Note}
 	run, err := c.node.Exec(c.ctx(), c.actor, job, req)
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 
 func checkExecBody(body *api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
+		return model.Errorf(model.CodeInvalid, "command or targets is missing").
 			WithHint("give both a command and its targets")
 	}
 	firstErr := cmp.Or(
@@ -71,17 +71,17 @@ func checkExecBody(body *api.ExecBody) error {
 		}
 	}
 	if body.AtOnce < 0 || body.Timeout < 0 {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "at_once or timeout is negative")
+		return model.Errorf(model.CodeInvalid, "at_once or timeout is negative")
 	}
 	return nil
 }
 
 // newExecJob returns the job definition under which a one-off command runs.
-func newExecJob(body *api.ExecBody, view summary.View) saltpeter.Job {
+func newExecJob(body *api.ExecBody, view summary.View) model.Job {
 	settings := view.Settings()
-	return saltpeter.Job{
-		Name:            saltpeter.ExecJob,
-		Group:           saltpeter.ExecJob,
+	return model.Job{
+		Name:            model.ExecJob,
+		Group:           model.ExecJob,
 		OneOff:          true,
 		Command:         body.Command,
 		User:            body.User,
@@ -89,13 +89,13 @@ func newExecJob(body *api.ExecBody, view summary.View) saltpeter.Job {
 		Env:             body.Env,
 		Targets:         body.Targets,
 		TargetType:      cmp.Or(body.TargetType, "glob"),
-		Batch:           saltpeter.Batch{Size: body.AtOnce},
+		Batch:           model.Batch{Size: body.AtOnce},
 		Timeout:         cmp.Or(time.Duration(body.Timeout), defaultExecTimeout),
 		KillGrace:       settings.KillGrace,
 		OutputLimit:     settings.OutputLimit,
 		WaitForChildren: true,
 		AllowOverlap:    true,
 		UseWrapper:      true,
-		Start:           saltpeter.StartClaim, // each wrapper asks the cluster for permission to start
+		Start:           model.StartClaim, // each wrapper asks the cluster for permission to start
 	}
 }

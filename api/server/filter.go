@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // jobRunFilterParams lists the query parameters that filter the runs of one job.
@@ -33,13 +33,13 @@ var listFilterParams = []string{"job", "machine", "state", "outcome", "cause", "
 func checkFilterLimits(query url.Values, searchParams ...string) error {
 	for _, name := range listFilterParams {
 		if len(summary.SplitNames(query.Get(name))) > maxFilterNames {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
+			return model.Errorf(model.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
 				WithHint("a pattern like web-* covers many")
 		}
 	}
 	for _, name := range searchParams {
 		if size := len(query.Get(name)); size > grep.MaxPatternBytes {
-			return saltpeter.Errorf(saltpeter.CodeInvalid,
+			return model.Errorf(model.CodeInvalid,
 				"the search text has %d bytes, and the limit is %d", size, grep.MaxPatternBytes)
 		}
 	}
@@ -57,19 +57,19 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		Person:      c.params["person"],
 		Machines:    summary.SplitNames(c.params["machine"]),
 		Causes:      summary.SplitNames(c.params["cause"]),
-		Outcome:     stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
+		Outcome:     stateFilterParam(c, "outcome", model.ParseTargetState, api.MachineWords()),
 	}
 
 	// The state "unsuccessful" stands for several kinds of failure, and must be used alone.
 	states := strings.Split(c.params["state"], ",")
 	switch {
 	case len(states) > 1 && slices.Contains(states, api.StateUnsuccessful):
-		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "the state %s can't be combined with other states",
+		c.recordParamError(model.Errorf(model.CodeInvalid, "the state %s can't be combined with other states",
 			api.StateUnsuccessful))
 	case states[0] == api.StateUnsuccessful:
 		query.Unsuccessful = true
 	default:
-		query.State = stateFilterParam(c, "state", saltpeter.ParseRunState,
+		query.State = stateFilterParam(c, "state", model.ParseRunState,
 			append(api.RunWords(), api.StateUnsuccessful))
 	}
 	query.ActiveSinceMillis = c.timeParam("active_since", noTime).UnixMilli()
@@ -77,7 +77,7 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 
 	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
 	if job, present := c.params["job"]; present && job == "" {
-		query.State = func(saltpeter.RunState) bool { return false }
+		query.State = func(model.RunState) bool { return false }
 	}
 
 	for _, cause := range query.Causes {

@@ -9,27 +9,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newNodeWithSimilarNames returns a node on which root ran nightly_dump an hour ago. The run failed on
 // db-07.example.net, and named db-99, which doesn't exist. Job old has a run and a skip, and was removed.
 func newNodeWithSimilarNames() *apitest.Node {
 	n := apitest.New()
-	n.AddJob("nightly_dump", func(j *saltpeter.JobStatus) { j.Job.Group = "db" })
+	n.AddJob("nightly_dump", func(j *model.JobStatus) { j.Job.Group = "db" })
 	n.AddJob("old", nil)
 	r := n.AddRun("nightly_dump", n.Now().Add(-time.Hour), "db-07.example.net", "db-99")
-	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Group, r.Actor, r.Cause = "db", "root", saltpeter.CauseManual })
-	n.UpdateTarget(r.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
-	n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) {
-		t.State, t.EndReason = saltpeter.NotStarted, saltpeter.ReasonNotMatched
+	n.UpdateRun(r.Num, func(r *model.Run) { r.Group, r.Actor, r.Cause = "db", "root", model.CauseManual })
+	n.UpdateTarget(r.Num, 0, func(t *model.Target) { t.State = model.Failed })
+	n.UpdateTarget(r.Num, 1, func(t *model.Target) {
+		t.State, t.EndReason = model.NotStarted, model.ReasonNotMatched
 	})
 	r = n.AddRun("old", n.Now().Add(-time.Minute), "db-07.example.net")
-	n.UpdateTarget(r.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
-	n.AddSkips("old", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: 100, Last: 100, Count: 1})
+	n.UpdateTarget(r.Num, 0, func(t *model.Target) { t.State = model.Failed })
+	n.AddSkips("old", model.Skip{Reason: model.SkipPaused, First: 100, Last: 100, Count: 1})
 	n.RemoveJob("old")
 	return n
 }

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Handler returns the HTTP handler for one kind of listener: the Unix socket or TCP.
@@ -100,7 +100,7 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
 	c := &apiCall{
 		srv: s, node: s.viewers.node, now: s.cfg.Now, log: s.cfg.Log,
-		w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)},
+		w: w, r: r, origin: origin, actor: model.Actor{Request: requestID(r)},
 	}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
 	h := w.Header()
@@ -145,7 +145,7 @@ func (c *apiCall) respondAllowedMethods(methods map[string]route) {
 	}
 	c.respondError(&httpError{
 		status: http.StatusMethodNotAllowed,
-		err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
+		err: model.Errorf(model.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
 			WithHint("allowed: %s", strings.Join(allowed, ", ")),
 	})
 }

@@ -1,10 +1,10 @@
 package server
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/departures"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/departures"
 )
 
 // countRuns counts the matching runs by state. One request scans at most maxScannedRuns, and returns a cursor for the
@@ -35,7 +35,7 @@ func (c *apiCall) listDepartures() error {
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		out := api.Departures{Jobs: map[string][]string{}}
-		view.Jobs("", func(status saltpeter.JobStatus) bool {
+		view.Jobs("", func(status model.JobStatus) bool {
 			if job := status.Job; query.Group == "" || job.Group == query.Group {
 				for _, machine := range departures.InPeriod(view, job, query.SinceMillis, query.UntilMillis) {
 					out.Jobs[machine] = append(out.Jobs[machine], job.Name)

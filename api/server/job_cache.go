@@ -6,15 +6,15 @@ import (
 	"time"
 	"weak"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // encodeJob returns a job as JSON, from the cache if possible. A cache entry expires when the job is next due.
 func (b *roleBackend) encodeJob(
-	summarizer *summary.Summarizer, job *saltpeter.JobStatus, nextStart api.Time,
+	summarizer *summary.Summarizer, job *model.JobStatus, nextStart api.Time,
 ) (*preencodedListItem, error) {
 	context := summarizer.ContextOf(job, nextStart)
 	now := summarizer.Now
@@ -33,17 +33,17 @@ func (b *roleBackend) encodeJob(
 // jobCacheKey holds everything that a job's JSON depends on, except the current time. The cached JSON is reused while
 // the key stays equal. Comparing pointers is enough, because values from the replicated state are immutable.
 type jobCacheKey struct {
-	job                  *saltpeter.Job
-	digest               saltpeter.Digest
+	job                  *model.Job
+	digest               model.Digest
 	revision             uint64
 	active               int
 	skipped, skippedRuns uint64
 	// lastRun and lastEnd are weak pointers, so that the cache does not keep deleted runs in memory. A run can have
 	// 10,000 machines.
-	lastRun, lastEnd weak.Pointer[saltpeter.Run]
-	lastChange       *saltpeter.JobChange
-	known            *saltpeter.KnownFailure
-	paused           *saltpeter.Window
+	lastRun, lastEnd weak.Pointer[model.Run]
+	lastChange       *model.JobChange
+	known            *model.KnownFailure
+	paused           *model.Window
 	isPaused         bool
 	tracksProblems   bool
 	awaitsRetry      bool
@@ -55,7 +55,7 @@ type jobCacheKey struct {
 	lists string
 }
 
-func newJobCacheKey(job *saltpeter.JobStatus, context *summary.JobContext, now time.Time) jobCacheKey {
+func newJobCacheKey(job *model.JobStatus, context *summary.JobContext, now time.Time) jobCacheKey {
 	key := jobCacheKey{
 		job:            job.Job,
 		digest:         job.Digest,

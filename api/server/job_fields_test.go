@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Without this test, a new field of a job would be stale in lists until the job is next due.
@@ -18,10 +18,10 @@ func TestJobCacheKeyCoversEveryField(t *testing.T) {
 	}
 	inContext := []string{"Problems"}
 	now := time.Now()
-	emptyKey := newJobCacheKey(&saltpeter.JobStatus{}, &summary.JobContext{}, now)
+	emptyKey := newJobCacheKey(&model.JobStatus{}, &summary.JobContext{}, now)
 
-	for field := range reflect.TypeFor[saltpeter.JobStatus]().Fields() {
-		var status saltpeter.JobStatus
+	for field := range reflect.TypeFor[model.JobStatus]().Fields() {
+		var status model.JobStatus
 		setNonZero(reflect.ValueOf(&status).Elem().FieldByIndex(field.Index))
 		isExempt := slices.Contains(notInJSON, field.Name) || slices.Contains(inContext, field.Name)
 		if !isExempt && newJobCacheKey(&status, &summary.JobContext{}, now) == emptyKey {
@@ -31,7 +31,7 @@ func TestJobCacheKeyCoversEveryField(t *testing.T) {
 	for field := range reflect.TypeFor[summary.JobContext]().Fields() {
 		var context summary.JobContext
 		setNonZero(reflect.ValueOf(&context).Elem().FieldByIndex(field.Index))
-		if newJobCacheKey(&saltpeter.JobStatus{}, &context, now) == emptyKey {
+		if newJobCacheKey(&model.JobStatus{}, &context, now) == emptyKey {
 			t.Errorf("JobContext.%s is not in jobCacheKey", field.Name)
 		}
 	}
@@ -43,12 +43,12 @@ func TestAPIShowsEveryJobField(t *testing.T) {
 		"Written", "Source", // only for a single job
 	}
 	now := time.Now()
-	convert := func(job *saltpeter.Job) api.Job { return summary.JobOf(&saltpeter.JobStatus{Job: job}, now, 0) }
+	convert := func(job *model.Job) api.Job { return summary.JobOf(&model.JobStatus{Job: job}, now, 0) }
 
-	for field := range reflect.TypeFor[saltpeter.Job]().Fields() {
-		var job saltpeter.Job
+	for field := range reflect.TypeFor[model.Job]().Fields() {
+		var job model.Job
 		setNonZero(reflect.ValueOf(&job).Elem().FieldByIndex(field.Index))
-		if !slices.Contains(notShown, field.Name) && reflect.DeepEqual(convert(&job), convert(&saltpeter.Job{})) {
+		if !slices.Contains(notShown, field.Name) && reflect.DeepEqual(convert(&job), convert(&model.Job{})) {
 			t.Errorf("Job.%s doesn't reach the API; copy it in summary.JobOf, or add it to notShown", field.Name)
 		}
 	}

@@ -5,15 +5,15 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/jobparams"
-	"github.com/syscollective/saltpeter/internal/saltargs"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jobparams"
+	"github.com/syscollective/saltpeter/internal/salt/saltargs"
 )
 
 // checkJobParameters validates the parent and the parameters of a manual run against its job. It may set
 // req.Parent, req.Parameters and req.Digest.
-func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequest) error {
+func (c *apiCall) checkJobParameters(view summary.View, req *model.StartRequest) error {
 	// What a parameter does to a function's arguments depends on the real values in env.
 	unmasked, err := c.srv.admins.node.Read(c.ctx(), staleRead)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequ
 
 // resolveParent lets a start without parameters inherit those of its parent. It drops a parent that names no run, or a
 // run of another job on whose group the caller may not act.
-func (c *apiCall) resolveParent(view summary.View, req *saltpeter.StartRequest, jobHasParameters bool) error {
+func (c *apiCall) resolveParent(view summary.View, req *model.StartRequest, jobHasParameters bool) error {
 	if req.Parent == "" {
 		return nil
 	}
@@ -87,8 +87,8 @@ func (c *apiCall) resolveParent(view summary.View, req *saltpeter.StartRequest, 
 // jobParameterError returns an error about a job parameter. Unlike invalidFieldError, it does not prefix the message
 // with the JSON field, because users know a parameter only by its name.
 func jobParameterError(message, hint string) error {
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s", message).WithHint("%s", hint)
-	e.Problems = []saltpeter.Problem{{Path: "/parameters", Message: message, Hint: hint}}
+	e := model.Errorf(model.CodeInvalid, "%s", message).WithHint("%s", hint)
+	e.Problems = []model.Problem{{Path: "/parameters", Message: message, Hint: hint}}
 	return e
 }
 

@@ -1,10 +1,10 @@
 package server
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 func (c *apiCall) listJobs() error {
@@ -14,8 +14,8 @@ func (c *apiCall) listJobs() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		// Select the jobs on this page.
 		page := preencodedListPage{index: view.Index()}
-		var jobs []*saltpeter.JobStatus
-		view.Jobs(after, func(job saltpeter.JobStatus) bool {
+		var jobs []*model.JobStatus
+		view.Jobs(after, func(job model.JobStatus) bool {
 			matches := api.HasText(job.Job.Name, name) && api.JobHasText(job.Job.Name, job.Job.Description, text)
 			inGroup := !hasGroup || job.Job.Group == group
 			if !matches || !inGroup {
@@ -50,7 +50,7 @@ func (c *apiCall) listJobs() error {
 }
 
 // jobFromPath returns the job that the request path names.
-func (c *apiCall) jobFromPath(view summary.View) (saltpeter.JobStatus, error) {
+func (c *apiCall) jobFromPath(view summary.View) (model.JobStatus, error) {
 	return summary.FindJob(view, c.r.PathValue("job"))
 }
 
@@ -61,7 +61,7 @@ func (c *apiCall) getJob() error {
 			return nil, err
 		}
 		summarizer := c.summarizerFor(view)
-		next, err := summarizer.NextStartTimes(c.ctx(), []*saltpeter.JobStatus{&job})
+		next, err := summarizer.NextStartTimes(c.ctx(), []*model.JobStatus{&job})
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (c *apiCall) listNextScheduledTimes() error {
 
 func (c *apiCall) pauseJob(body api.PauseBody) error {
 	forever := body.For == 0 && body.Until == 0 // without an end, the pause lasts until the job is resumed
-	window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}
+	window := model.Window{Scope: model.ScopeJob, Name: c.r.PathValue("job"), Pause: true}
 	return c.respondOrError(c.startMaintenanceOrPause(window, api.MaintenanceBody{PauseBody: body, Forever: forever}))
 }
 
@@ -96,7 +96,7 @@ func (c *apiCall) resumeJob() error {
 	if _, err := c.jobFromPath(view); err != nil {
 		return err
 	}
-	return c.respondOrError(c.endWindows(saltpeter.WindowFilter{
-		Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true, Force: c.boolParam("force"),
+	return c.respondOrError(c.endWindows(model.WindowFilter{
+		Scope: model.ScopeJob, Name: c.r.PathValue("job"), Pause: true, Force: c.boolParam("force"),
 	}))
 }

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // newSummarizerAt returns a Summarizer for an empty state.
@@ -22,11 +22,11 @@ func newSummarizerAt(now time.Time) *summary.Summarizer {
 // A cached job must never differ from a freshly encoded one.
 func TestJobCacheInvalidation(t *testing.T) {
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
-	window := func(from time.Time) *saltpeter.Window {
-		return &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, FromMillis: from.UnixMilli()}
+	window := func(from time.Time) *model.Window {
+		return &model.Window{Scope: model.ScopeJob, Name: "j", Pause: true, FromMillis: from.UnixMilli()}
 	}
-	schedule := saltpeter.Schedule{Sec: "30", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
-	job := saltpeter.JobStatus{Job: &saltpeter.Job{Name: "j", Command: "a", Schedule: schedule}}
+	schedule := model.Schedule{Sec: "30", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
+	job := model.JobStatus{Job: &model.Job{Name: "j", Command: "a", Schedule: schedule}}
 	s := new(roleBackend)
 	for _, step := range []struct {
 		name       string
@@ -38,8 +38,8 @@ func TestJobCacheInvalidation(t *testing.T) {
 		{"just before the tick", func() { now = now.Add(29*time.Second + 999*time.Millisecond) }, true},
 		{"at the tick", func() { now = now.Add(time.Millisecond) }, false},
 		{"the clock went back", func() { now = now.Add(-time.Second) }, false},
-		{"a run", func() { job.LastRun = &saltpeter.Run{Num: 1, Job: "j"} }, false},
-		{"the run's next state", func() { r := *job.LastRun; r.State = saltpeter.RunOK; job.LastRun = &r }, false},
+		{"a run", func() { job.LastRun = &model.Run{Num: 1, Job: "j"} }, false},
+		{"the run's next state", func() { r := *job.LastRun; r.State = model.RunOK; job.LastRun = &r }, false},
 		{"its end", func() { job.LastEnd = job.LastRun }, false},
 		{"one is active", func() { job.Active++ }, false},
 		{"a skip", func() { job.Skipped++ }, false},
@@ -99,7 +99,7 @@ func TestEncodedPageMatchesListPage(t *testing.T) {
 	page := preencodedListPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}
 	want := pageWithETag[api.Run]{NextCursor: encodeNumericCursor(cursorRuns, 7), Index: 12}
 	for i := range 3 {
-		r := &saltpeter.Run{Num: uint64(i), ID: "<j>_1", Job: "<j>", Note: "a&b"}
+		r := &model.Run{Num: uint64(i), ID: "<j>_1", Job: "<j>", Note: "a&b"}
 		item, err := cache.get(r.Num, 0, 0, func() (any, int64) { return summary.RunOf(r), 1 })
 		if err != nil {
 			t.Fatal(err)

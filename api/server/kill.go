@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // postKillRun kills a run on the machines that the body names, or on all of them.
@@ -45,7 +45,7 @@ func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed
 
 // killExistingRun kills a run on the given machines. An empty list means all of the run's machines. The caller must
 // have read the run from the given view.
-func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
+func (c *apiCall) killExistingRun(view summary.View, run *model.Run, machines []string) (api.Killed, error) {
 	for _, machine := range machines {
 		if _, err := summary.FindMachine(view, run, machine); err != nil {
 			return api.Killed{}, err
@@ -58,7 +58,7 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 	}
 	out := api.Killed{Run: run.ID, Killed: killedCount}
 	for _, p := range run.Reboots {
-		if p.Step == saltpeter.StepBoot && (len(machines) == 0 || slices.Contains(machines, p.Machine)) {
+		if p.Step == model.StepBoot && (len(machines) == 0 || slices.Contains(machines, p.Machine)) {
 			out.StillRebooting = append(out.StillRebooting, p.Machine)
 		}
 	}

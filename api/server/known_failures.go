@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A user can mark a failing job as a known failure, to show that someone is aware of the problem. The mark covers the
@@ -54,8 +54,8 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 	// Scripts mark a job after any run that wasn't ok. If that run opened no problem, as after a kill, there is nothing
 	// to mark. The command is proposed all the same, because applying it checks the caller's groups.
 	err = c.proposeKnownFailureMark(job, body, unmark)
-	lastRunNotOK := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
-	if saltpeter.CodeOf(err) == saltpeter.CodeConflict && status.TracksProblems && lastRunNotOK {
+	lastRunNotOK := status.LastEnd != nil && status.LastEnd.State != model.RunOK
+	if model.CodeOf(err) == model.CodeConflict && status.TracksProblems && lastRunNotOK {
 		return nil
 	}
 	return err

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/ratelimit"
+	"github.com/syscollective/saltpeter/internal/sys/ratelimit"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Rate limits. Each node enforces them separately.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestAddrLimitKey(t *testing.T) {
@@ -30,13 +30,13 @@ func TestRejectionLogIsRateLimited(t *testing.T) {
 		r := newRejectedRequestLogger(slog.New(slog.NewTextHandler(&text, nil)))
 		c := &apiCall{r: httptest.NewRequest("GET", "/api/v1/jobs", nil)}
 		for range 1000 {
-			r.record(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
+			r.record(t.Context(), c, model.Errorf(model.CodeUnauthenticated, "no"))
 		}
 		if n := strings.Count(text.String(), "\n"); n != rejectionLogBurst {
 			t.Errorf("%d lines, want %d", n, rejectionLogBurst)
 		}
 		time.Sleep(rejectionLogInterval)
-		r.record(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
+		r.record(t.Context(), c, model.Errorf(model.CodeUnauthenticated, "no"))
 		if want := fmt.Sprintf("not_logged=%d", 1000-rejectionLogBurst); !strings.Contains(text.String(), want) {
 			t.Errorf("the log lacks %s", want)
 		}

@@ -1,16 +1,16 @@
 package server
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // listRunMachines lists the machines of a run, with the state of each. The pagination cursor is the index of a machine
 // within the run.
 func (c *apiCall) listRunMachines() error {
 	limit, from := c.parseNumericPagination(cursorMachines, uint32Key)
-	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
+	matchesState := stateFilterParam(c, "state", model.ParseTargetState, api.MachineWords())
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)
 		if err != nil {
@@ -18,7 +18,7 @@ func (c *apiCall) listRunMachines() error {
 		}
 
 		page := newEmptyPage[api.Machine](view)
-		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
+		view.TargetsOf(run.Num, uint32(from), func(target model.Target) bool {
 			if matchesState != nil && !matchesState(target.State) {
 				return true
 			}
@@ -35,10 +35,10 @@ func (c *apiCall) listRunMachines() error {
 
 // targetFromPath looks up the run and the machine that the request path names. The returned Target is the machine's
 // state in that run.
-func (c *apiCall) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
+func (c *apiCall) targetFromPath(view summary.View) (*model.Run, model.Target, error) {
 	run, err := c.runFromPath(view)
 	if err != nil {
-		return nil, saltpeter.Target{}, err
+		return nil, model.Target{}, err
 	}
 	target, err := summary.FindMachine(view, run, c.r.PathValue("machine"))
 	return run, target, err

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A maintenance window stops jobs from starting for a period of time. Its scope is all jobs, a group of jobs, one job
@@ -17,28 +17,28 @@ import (
 
 // maintenanceScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a
 // scope means all jobs.
-func (c *apiCall) maintenanceScopeFromPath() (saltpeter.Scope, string, error) {
+func (c *apiCall) maintenanceScopeFromPath() (model.Scope, string, error) {
 	scopeName := c.r.PathValue("scope")
 	name := c.r.PathValue("name")
 	if scopeName == "" {
-		return saltpeter.ScopeAll, "", nil
+		return model.ScopeAll, "", nil
 	}
-	scope, ok := saltpeter.ParseScope(scopeName)
+	scope, ok := model.ParseScope(scopeName)
 	switch {
 	case !ok:
-		return 0, "", saltpeter.Errorf(saltpeter.CodeNotFound, "there is no scope %q", scopeName).
+		return 0, "", model.Errorf(model.CodeNotFound, "there is no scope %q", scopeName).
 			WithHint("scopes: all, group/NAME, job/NAME, machine/NAME")
-	case scope == saltpeter.ScopeAll && name != "":
-		return 0, "", saltpeter.Errorf(saltpeter.CodeInvalid, "scope all has no name").WithHint("use maintenance/all")
+	case scope == model.ScopeAll && name != "":
+		return 0, "", model.Errorf(model.CodeInvalid, "scope all has no name").WithHint("use maintenance/all")
 	}
 	return scope, name, nil
 }
 
 // requireMaintenanceScopeAndName is like maintenanceScopeFromPath, but requires a name for every scope except "all".
-func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, error) {
+func (c *apiCall) requireMaintenanceScopeAndName() (model.Scope, string, error) {
 	scope, name, err := c.maintenanceScopeFromPath()
-	if err == nil && scope != saltpeter.ScopeAll && name == "" {
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).
+	if err == nil && scope != model.ScopeAll && name == "" {
+		err = model.Errorf(model.CodeInvalid, "scope %s needs a name", scope).
 			WithHint("use maintenance/%s/NAME", scope)
 	}
 	return scope, name, err
@@ -71,20 +71,20 @@ func (c *apiCall) listMaintenanceWindows() error {
 
 // maintenanceMatchesFilter reports whether w has the given scope and applies to name. An empty name matches any window
 // of that scope.
-func maintenanceMatchesFilter(w *saltpeter.Window, scope saltpeter.Scope, name string) bool {
+func maintenanceMatchesFilter(w *model.Window, scope model.Scope, name string) bool {
 	return w.Scope == scope && (name == "" || maintenanceAppliesToName(w, name))
 }
 
 // maintenanceSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the
 // same window is set again.
-func maintenanceSortKey(w *saltpeter.Window) string {
+func maintenanceSortKey(w *model.Window) string {
 	// w.File is true for a window from the configuration files.
 	return fmt.Sprintf("%016d %t %s %s %t %s", w.FromMillis, w.File, w.Scope, w.Name, w.Pause, w.Owner)
 }
 
 // windowActor returns the caller as the owner of windows. An admin on the socket is named after the token that they
 // send, if any, or else after the user who ran sudo.
-func (c *apiCall) windowActor() saltpeter.Actor {
+func (c *apiCall) windowActor() model.Actor {
 	actor := c.actor
 	if c.caller.authMethod != "socket" {
 		return actor
@@ -98,22 +98,22 @@ func (c *apiCall) windowActor() saltpeter.Actor {
 }
 
 // maintenanceAppliesToName reports whether w.Name matches name. Either one may be a wildcard pattern.
-func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
+func maintenanceAppliesToName(w *model.Window, name string) bool {
 	if w.Name == name {
 		return true
 	}
-	if w.Pattern && saltpeter.MatchPattern(w.Name, name) {
+	if w.Pattern && model.MatchPattern(w.Name, name) {
 		return true
 	}
-	return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
+	return model.IsPattern(name) && model.MatchPattern(name, w.Name)
 }
 
 // parseMaintenanceScope parses a maintenance scope that was submitted through the web UI. It reports an unknown scope
 // as invalid input, not as "not found".
-func parseMaintenanceScope(text string) (saltpeter.Scope, error) {
-	scope, ok := saltpeter.ParseScope(text)
+func parseMaintenanceScope(text string) (model.Scope, error) {
+	scope, ok := model.ParseScope(text)
 	if !ok {
-		return scope, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", text)
+		return scope, model.Errorf(model.CodeInvalid, "there is no scope %q", text)
 	}
 	return scope, nil
 }

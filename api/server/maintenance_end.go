@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxNamedOwners limits how many windows of others an error describes.
@@ -25,12 +25,12 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	if err := c.decodeBody(nil); err != nil { // nil rejects a body that has any fields
 		return err
 	}
-	return c.respondOrError(c.endWindows(saltpeter.WindowFilter{Scope: scope, Name: name, Force: c.boolParam("force")}))
+	return c.respondOrError(c.endWindows(model.WindowFilter{Scope: scope, Name: name, Force: c.boolParam("force")}))
 }
 
 // endWindows ends the maintenance windows or pauses that the request selects, and reports those that remain. For
 // maintenance, request.Name may be a list of names and patterns. It is a conflict if only others have such windows.
-func (c *apiCall) endWindows(request saltpeter.WindowFilter) (api.Lifted, error) {
+func (c *apiCall) endWindows(request model.WindowFilter) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return api.Lifted{}, err
@@ -63,7 +63,7 @@ func (c *apiCall) endWindows(request saltpeter.WindowFilter) (api.Lifted, error)
 	if view, err = c.readStateAfterWrite(); err != nil {
 		return api.Lifted{}, err
 	}
-	var ofOthers []saltpeter.Window
+	var ofOthers []model.Window
 	for _, w := range view.Windows() {
 		covers := func(name string) bool { return windowCovers(view, &w, request.Scope, name) }
 		if !w.IsOpen(c.now().UnixMilli()) || !slices.ContainsFunc(names, covers) {
@@ -86,18 +86,18 @@ func (c *apiCall) endWindows(request saltpeter.WindowFilter) (api.Lifted, error)
 }
 
 // windowCovers reports whether w stops the machine, job or group with the given name, or one that the name matches.
-func windowCovers(view summary.View, w *saltpeter.Window, scope saltpeter.Scope, name string) bool {
-	if w.Scope == saltpeter.ScopeGroup && scope == saltpeter.ScopeJob {
+func windowCovers(view summary.View, w *model.Window, scope model.Scope, name string) bool {
+	if w.Scope == model.ScopeGroup && scope == model.ScopeJob {
 		j, ok := view.Job(name)
 		return ok && w.CoversJob(name, j.Job.Group)
 	}
-	return w.Scope == saltpeter.ScopeAll || (w.Scope == scope && maintenanceAppliesToName(w, name))
+	return w.Scope == model.ScopeAll || (w.Scope == scope && maintenanceAppliesToName(w, name))
 }
 
 // expandMaintenancePatterns returns the names, followed by those of the selected windows that a pattern among them
 // matches. Without Force, a pattern means only itself if the caller has a window with exactly that pattern.
 func (c *apiCall) expandMaintenancePatterns(
-	view summary.View, filter saltpeter.WindowFilter, names []string, caller string,
+	view summary.View, filter model.WindowFilter, names []string, caller string,
 ) []string {
 	var selected []string
 	for _, w := range view.Windows() {
@@ -108,9 +108,9 @@ func (c *apiCall) expandMaintenancePatterns(
 	}
 	all := slices.Clone(names)
 	for _, name := range names {
-		if saltpeter.IsPattern(name) && (filter.Force || !slices.Contains(selected, name)) {
+		if model.IsPattern(name) && (filter.Force || !slices.Contains(selected, name)) {
 			for _, other := range selected {
-				if saltpeter.MatchPattern(name, other) && !slices.Contains(all, other) {
+				if model.MatchPattern(name, other) && !slices.Contains(all, other) {
 					all = append(all, other)
 				}
 			}
@@ -120,7 +120,7 @@ func (c *apiCall) expandMaintenancePatterns(
 }
 
 // notOwnerError returns the error for a request that has ended nothing, because the windows belong to others.
-func (c *apiCall) notOwnerError(request saltpeter.WindowFilter, windows []saltpeter.Window) error {
+func (c *apiCall) notOwnerError(request model.WindowFilter, windows []model.Window) error {
 	var owners []string
 	for _, w := range windows[:min(len(windows), maxNamedOwners)] {
 		owner := w.Actor
@@ -139,7 +139,7 @@ func (c *apiCall) notOwnerError(request saltpeter.WindowFilter, windows []saltpe
 	}
 
 	name := request.Name
-	if windows[0].Pattern && !saltpeter.IsPattern(name) {
+	if windows[0].Pattern && !model.IsPattern(name) {
 		name = windows[0].Name // only its own name ends a window with a pattern
 	}
 	kind, command := "maintenance", fmt.Sprintf("spctl maintenance off --%s", request.Scope)
@@ -150,7 +150,7 @@ func (c *apiCall) notOwnerError(request saltpeter.WindowFilter, windows []saltpe
 	if request.Pause {
 		kind, command = "pause", plain.SpctlCommand("jobs resume", name, "--force")
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "nothing has ended, because the %s is not yours: %s",
+	return model.Errorf(model.CodeConflict, "nothing has ended, because the %s is not yours: %s",
 		kind, units.JoinNames(owners, len(windows), maxNamedOwners)).
 		WithHint("ask the owner, or end all that match, whoever began them (force=true in the API): %s", command)
 }

@@ -4,18 +4,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // parseMaintenanceNames splits text into the job, group or machine names that a maintenance window applies to. Commas
 // separate the names. Machine names may also be separated by semicolons and whitespace.
-func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
-	if scope == saltpeter.ScopeAll {
+func parseMaintenanceNames(view summary.View, scope model.Scope, text string) ([]string, error) {
+	if scope == model.ScopeAll {
 		return []string{text}, nil // a window for all jobs has no list of names
 	}
 	// The name of an existing job or group is not split, even if it contains a comma.
-	if scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
+	if scope != model.ScopeMachine && jobOrGroupExists(view, scope, text) {
 		return []string{text}, nil
 	}
 
@@ -28,7 +28,7 @@ func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string
 	}
 
 	isSeparator := func(r rune) bool { return r == ',' }
-	if scope == saltpeter.ScopeMachine {
+	if scope == model.ScopeMachine {
 		isSeparator = func(r rune) bool { return strings.ContainsRune(",; \t\n", r) }
 	}
 	var names []string
@@ -40,7 +40,7 @@ func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string
 	}
 
 	if len(names) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q contains no names", text)
+		return nil, model.Errorf(model.CodeInvalid, "%q contains no names", text)
 	}
 	if len(names) > maxMachines {
 		return nil, invalidFieldError("name", "has too many names",
@@ -56,8 +56,8 @@ func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string
 
 // rejectSaltTargetSyntax returns an error if a maintenance window names its machines with a Salt target expression or
 // shell syntax. Such text would be taken literally and match no machine.
-func rejectSaltTargetSyntax(scope saltpeter.Scope, text string) error {
-	if scope != saltpeter.ScopeMachine {
+func rejectSaltTargetSyntax(scope model.Scope, text string) error {
+	if scope != model.ScopeMachine {
 		return nil
 	}
 
@@ -72,13 +72,13 @@ func rejectSaltTargetSyntax(scope saltpeter.Scope, text string) error {
 	default:
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q %s", text, problem).
+	return model.Errorf(model.CodeInvalid, "%q %s", text, problem).
 		WithHint("name machines by minion id, separated by commas, or by patterns such as web-* and db[1-3]")
 }
 
 // jobOrGroupExists reports whether a job or a group, depending on scope, has exactly the given name.
-func jobOrGroupExists(view summary.View, scope saltpeter.Scope, name string) bool {
-	if scope == saltpeter.ScopeJob {
+func jobOrGroupExists(view summary.View, scope model.Scope, name string) bool {
+	if scope == model.ScopeJob {
 		_, ok := view.Job(name)
 		return ok
 	}
@@ -89,7 +89,7 @@ func jobOrGroupExists(view summary.View, scope saltpeter.Scope, name string) boo
 func jobGroups(view summary.View) []string {
 	seen := map[string]bool{"": true} // skip jobs without a group
 	groups := []string{}
-	view.Jobs("", func(job saltpeter.JobStatus) bool {
+	view.Jobs("", func(job model.JobStatus) bool {
 		if !seen[job.Job.Group] {
 			seen[job.Job.Group] = true
 			groups = append(groups, job.Job.Group)

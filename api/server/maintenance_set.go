@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxWindowDuration limits the duration of a maintenance window that has an end time.
@@ -28,7 +28,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 	if err != nil {
 		return err
 	}
-	windows, err := c.setMaintenanceWindows(saltpeter.Window{Scope: scope, Name: name}, req)
+	windows, err := c.setMaintenanceWindows(model.Window{Scope: scope, Name: name}, req)
 	if err != nil {
 		return err
 	}
@@ -49,8 +49,8 @@ func (c *apiCall) putMaintenanceWindow() error {
 
 // findShortenedWindows returns the windows in viewBefore that one of the new windows replaces with an earlier end. The
 // new windows must all have the same scope. If they have no owner, they replace everybody's.
-func findShortenedWindows(viewBefore summary.View, added []saltpeter.Window, now time.Time) (shortened []api.Window) {
-	addedByName := make(map[string]*saltpeter.Window, len(added))
+func findShortenedWindows(viewBefore summary.View, added []model.Window, now time.Time) (shortened []api.Window) {
+	addedByName := make(map[string]*model.Window, len(added))
 	for i := range added {
 		addedByName[added[i].Name] = &added[i]
 	}
@@ -69,7 +69,7 @@ func findShortenedWindows(viewBefore summary.View, added []saltpeter.Window, now
 }
 
 // startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.
-func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Pause, error) {
+func (c *apiCall) startMaintenanceOrPause(w model.Window, req api.MaintenanceBody) (api.Pause, error) {
 	viewBefore, err := c.readStateForRequest()
 	if err != nil {
 		return api.Pause{}, err
@@ -88,8 +88,8 @@ func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.Maintenanc
 // Each window is a copy of the template, with the period and reason from the request. If template.Pause is set, it
 // pauses the named job instead.
 func (c *apiCall) setMaintenanceWindows(
-	template saltpeter.Window, req api.MaintenanceBody,
-) ([]saltpeter.Window, error) {
+	template model.Window, req api.MaintenanceBody,
+) ([]model.Window, error) {
 	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
@@ -115,13 +115,13 @@ func (c *apiCall) setMaintenanceWindows(
 	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
 	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
 		w, err := c.node.SetWindow(c.ctx(), actor, windows[0])
-		return []saltpeter.Window{w}, err
+		return []model.Window{w}, err
 	}
 	return c.node.SetWindows(c.ctx(), actor, windows)
 }
 
 // setMaintenancePeriod validates the times in req and sets the start and end of w.
-func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
+func setMaintenancePeriod(req *api.MaintenanceBody, w *model.Window, now time.Time) error {
 	// The request must give the end in exactly one way.
 	endCount := 0
 	for _, isSet := range []bool{req.For != 0, req.Until != 0, req.Forever} {
@@ -130,7 +130,7 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 		}
 	}
 	if endCount != 1 {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "the duration is missing or given more than once").
+		return model.Errorf(model.CodeInvalid, "the duration is missing or given more than once").
 			WithHint(`give exactly one of "for" (seconds, or text like "2h"), "until" (a time) and "forever": true`)
 	}
 
@@ -171,16 +171,16 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 // maintenanceWindowPerName returns one copy of the template window for each name in nameList. If the template is a job
 // pause, the result is just the template itself, because a pause applies to exactly one job.
 func maintenanceWindowPerName(
-	view summary.View, template saltpeter.Window, nameList string,
-) ([]saltpeter.Window, error) {
+	view summary.View, template model.Window, nameList string,
+) ([]model.Window, error) {
 	if template.Pause {
-		return []saltpeter.Window{template}, nil
+		return []model.Window{template}, nil
 	}
 	names, err := parseMaintenanceNames(view, template.Scope, nameList)
 	if err != nil {
 		return nil, err
 	}
-	windows := make([]saltpeter.Window, len(names))
+	windows := make([]model.Window, len(names))
 	for i, name := range names {
 		w := template
 		w.Name = name
@@ -192,30 +192,30 @@ func maintenanceWindowPerName(
 
 // isMaintenancePattern reports whether name is a wildcard pattern. The exact name of a job or group is not a pattern,
 // even if it contains wildcard characters.
-func isMaintenancePattern(view summary.View, scope saltpeter.Scope, name string) bool {
-	if !saltpeter.IsPattern(name) {
+func isMaintenancePattern(view summary.View, scope model.Scope, name string) bool {
+	if !model.IsPattern(name) {
 		return false
 	}
-	return scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, scope, name)
+	return scope == model.ScopeMachine || !jobOrGroupExists(view, scope, name)
 }
 
 // checkMaintenanceNamesExist returns an error if a window names a job or group that doesn't exist. After a typo, the
 // user would otherwise believe that a job is stopped while it keeps running. Machine names are not checked, because
 // only Salt knows them.
-func checkMaintenanceNamesExist(view summary.View, windows []saltpeter.Window) error {
+func checkMaintenanceNamesExist(view summary.View, windows []model.Window) error {
 	for i := range windows {
 		w := &windows[i]
 		if w.Pattern {
 			continue
 		}
 		switch {
-		case w.Scope == saltpeter.ScopeJob:
+		case w.Scope == model.ScopeJob:
 			if _, err := summary.FindJob(view, w.Name); err != nil {
 				return err
 			}
-		case w.Scope == saltpeter.ScopeGroup && !jobOrGroupExists(view, w.Scope, w.Name):
+		case w.Scope == model.ScopeGroup && !jobOrGroupExists(view, w.Scope, w.Name):
 			groups := jobGroups(view)
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).
+			return model.Errorf(model.CodeNotFound, "no job is in group %q", w.Name).
 				WithHint("groups: %s", joinNamesForHint(groups))
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"sync"
 	"weak"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/settingsview"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/settingsview"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Only an admin may read the values in env, and the command and output of spctl exec. Everybody else reads through a
@@ -38,11 +38,11 @@ func (s *Server) createBackends(summaries *summary.Service) {
 	s.admins = &roleBackend{node: s.cfg.Node, summaries: summaries}
 }
 
-func (s *Server) backendFor(role saltpeter.Role) *roleBackend {
+func (s *Server) backendFor(role model.Role) *roleBackend {
 	switch role {
-	case saltpeter.RoleAdmin:
+	case model.RoleAdmin:
 		return s.admins
-	case saltpeter.RoleOperator:
+	case model.RoleOperator:
 		return s.operators
 	}
 	return s.viewers
@@ -54,13 +54,13 @@ func (s *Server) ViewersNode() Node { return s.viewers.node }
 // digestCipher encrypts digests. Equal ones stay equal, so clients can still compare them.
 type digestCipher struct{ block cipher.Block }
 
-func (c digestCipher) encrypt(d saltpeter.Digest) saltpeter.Digest {
+func (c digestCipher) encrypt(d model.Digest) model.Digest {
 	c.block.Encrypt(d[:], d[:])
 	c.block.Encrypt(d[aes.BlockSize:], d[aes.BlockSize:])
 	return d
 }
 
-func (c digestCipher) decrypt(d saltpeter.Digest) saltpeter.Digest {
+func (c digestCipher) decrypt(d model.Digest) model.Digest {
 	c.block.Decrypt(d[:], d[:])
 	c.block.Decrypt(d[aes.BlockSize:], d[aes.BlockSize:])
 	return d
@@ -71,7 +71,7 @@ func (c digestCipher) encryptText(digest string) string {
 	if digest == "" {
 		return ""
 	}
-	return c.encrypt(saltpeter.DigestOf([]byte(digest))).String()
+	return c.encrypt(model.DigestOf([]byte(digest))).String()
 }
 
 func (c digestCipher) encryptInCluster(cluster *api.Cluster) {
@@ -107,15 +107,15 @@ type maskedNode struct {
 	digests digestCipher
 	maskURL func(string) string // for heartbeat URLs; nil if the role may read them
 
-	jobs     maskedCopies[saltpeter.Job]
-	lastRuns maskedCopies[saltpeter.Run]
+	jobs     maskedCopies[model.Job]
+	lastRuns maskedCopies[model.Run]
 }
 
-func (n *maskedNode) maskJob(job *saltpeter.Job) *saltpeter.Job {
-	return n.jobs.get(job, func(job *saltpeter.Job) *saltpeter.Job { return settingsview.MaskJob(job, n.maskURL) })
+func (n *maskedNode) maskJob(job *model.Job) *model.Job {
+	return n.jobs.get(job, func(job *model.Job) *model.Job { return settingsview.MaskJob(job, n.maskURL) })
 }
 
-func (n *maskedNode) maskRun(r *saltpeter.Run) *saltpeter.Run {
+func (n *maskedNode) maskRun(r *model.Run) *model.Run {
 	if r == nil {
 		return nil
 	}
@@ -135,13 +135,13 @@ func (n *maskedNode) Read(ctx context.Context, stale bool) (summary.View, error)
 	return maskedView{view, n}, nil
 }
 
-func (n *maskedNode) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+func (n *maskedNode) Output(ctx context.Context, ref model.TargetRef) (summary.Output, error) {
 	view, err := n.Node.Read(ctx, staleRead)
 	if err != nil {
 		return nil, err
 	}
-	if r, ok := view.Run(ref.Run); ok && r.Cause == saltpeter.CauseExec {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "only an admin may read the output of spctl exec")
+	if r, ok := view.Run(ref.Run); ok && r.Cause == model.CauseExec {
+		return nil, model.Errorf(model.CodeForbidden, "only an admin may read the output of spctl exec")
 	}
 	return n.Node.Output(ctx, ref)
 }
@@ -152,8 +152,8 @@ func (n *maskedNode) Scan(ctx context.Context, request *grep.ScanRequest) (unrea
 		return 0, err
 	}
 	isExec := map[uint64]bool{}
-	view.RunsOfJob(saltpeter.ExecJob, request.MaxRun+1, func(r *saltpeter.Run) bool {
-		isExec[r.Num] = r.Cause == saltpeter.CauseExec
+	view.RunsOfJob(model.ExecJob, request.MaxRun+1, func(r *model.Run) bool {
+		isExec[r.Num] = r.Cause == model.CauseExec
 		return r.Num > request.MinRun
 	})
 
@@ -176,13 +176,13 @@ func (n *maskedNode) Status(ctx context.Context) summary.NodeStatus {
 	return status
 }
 
-func (n *maskedNode) Source(job string, definition saltpeter.Digest) string {
+func (n *maskedNode) Source(job string, definition model.Digest) string {
 	return n.Node.Source(job, n.digests.decrypt(definition))
 }
 
 func (n *maskedNode) Start(
-	ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest,
-) (*saltpeter.Run, error) {
+	ctx context.Context, by model.Actor, req model.StartRequest,
+) (*model.Run, error) {
 	r, err := n.Node.Start(ctx, by, req)
 	return n.maskRun(r), err
 }
@@ -194,9 +194,9 @@ type maskedFeed struct {
 	digests digestCipher
 }
 
-func (f maskedFeed) Events(firstSeq uint64, yield func(saltpeter.Event) bool) error {
-	return f.Feed.Events(firstSeq, func(e saltpeter.Event) bool {
-		if e.Type == saltpeter.EventConfigApplied {
+func (f maskedFeed) Events(firstSeq uint64, yield func(model.Event) bool) error {
+	return f.Feed.Events(firstSeq, func(e model.Event) bool {
+		if e.Type == model.EventConfigApplied {
 			e.Text = f.digests.encryptText(e.Text)
 		}
 		return yield(e)

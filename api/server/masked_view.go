@@ -3,8 +3,8 @@ package server
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maskedView is the state of a [maskedNode]. It overrides each method that returns a job, a run or a revision.
@@ -13,14 +13,14 @@ type maskedView struct {
 	node *maskedNode
 }
 
-func (v maskedView) Revision() *saltpeter.Revision {
+func (v maskedView) Revision() *model.Revision {
 	masked := *v.View.Revision()
 	masked.FilesDigest = v.node.digests.encryptText(masked.FilesDigest)
 	masked.Jobs = nil // only their digests
 	return &masked
 }
 
-func (v maskedView) History() []saltpeter.PastRevision {
+func (v maskedView) History() []model.PastRevision {
 	history := slices.Clone(v.View.History())
 	for i := range history {
 		history[i].FilesDigest = v.node.digests.encryptText(history[i].FilesDigest)
@@ -28,7 +28,7 @@ func (v maskedView) History() []saltpeter.PastRevision {
 	return history
 }
 
-func (v maskedView) maskStatus(j saltpeter.JobStatus) saltpeter.JobStatus {
+func (v maskedView) maskStatus(j model.JobStatus) model.JobStatus {
 	j.Job = v.node.maskJob(j.Job)
 	j.Digest = v.node.digests.encrypt(j.Digest)
 	j.LastRun = v.node.lastRuns.get(j.LastRun, v.node.maskRun)
@@ -36,46 +36,46 @@ func (v maskedView) maskStatus(j saltpeter.JobStatus) saltpeter.JobStatus {
 	return j
 }
 
-func (v maskedView) Job(name string) (saltpeter.JobStatus, bool) {
+func (v maskedView) Job(name string) (model.JobStatus, bool) {
 	j, ok := v.View.Job(name)
 	return v.maskStatus(j), ok
 }
 
-func (v maskedView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
-	v.View.Jobs(after, func(j saltpeter.JobStatus) bool { return yield(v.maskStatus(j)) })
+func (v maskedView) Jobs(after string, yield func(model.JobStatus) bool) {
+	v.View.Jobs(after, func(j model.JobStatus) bool { return yield(v.maskStatus(j)) })
 }
 
-func (v maskedView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+func (v maskedView) Definition(d model.Digest) (*model.Job, bool) {
 	job, ok := v.View.Definition(v.node.digests.decrypt(d))
 	return v.node.maskJob(job), ok
 }
 
-func (v maskedView) Run(num uint64) (*saltpeter.Run, bool) {
+func (v maskedView) Run(num uint64) (*model.Run, bool) {
 	r, ok := v.View.Run(num)
 	return v.node.maskRun(r), ok
 }
 
-func (v maskedView) RunByID(id string) (*saltpeter.Run, bool) {
+func (v maskedView) RunByID(id string) (*model.Run, bool) {
 	r, ok := v.View.RunByID(id)
 	return v.node.maskRun(r), ok
 }
 
-func (v maskedView) Held(run uint64) *saltpeter.Run { return v.node.maskRun(v.View.Held(run)) }
+func (v maskedView) Held(run uint64) *model.Run { return v.node.maskRun(v.View.Held(run)) }
 
-func (v maskedView) maskEach(yield func(*saltpeter.Run) bool) func(*saltpeter.Run) bool {
-	return func(r *saltpeter.Run) bool { return yield(v.node.maskRun(r)) }
+func (v maskedView) maskEach(yield func(*model.Run) bool) func(*model.Run) bool {
+	return func(r *model.Run) bool { return yield(v.node.maskRun(r)) }
 }
 
-func (v maskedView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
+func (v maskedView) Runs(before uint64, yield func(*model.Run) bool) {
 	v.View.Runs(before, v.maskEach(yield))
 }
 
-func (v maskedView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
+func (v maskedView) RunsOfJob(job string, before uint64, yield func(*model.Run) bool) {
 	v.View.RunsOfJob(job, before, v.maskEach(yield))
 }
 
-func (v maskedView) Unfinished(yield func(*saltpeter.Run) bool) { v.View.Unfinished(v.maskEach(yield)) }
+func (v maskedView) Unfinished(yield func(*model.Run) bool) { v.View.Unfinished(v.maskEach(yield)) }
 
-func (v maskedView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	v.View.FindRuns(f, func(r *saltpeter.Run, t *saltpeter.Target) bool { return yield(v.node.maskRun(r), t) })
+func (v maskedView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
+	v.View.FindRuns(f, func(r *model.Run, t *model.Target) bool { return yield(v.node.maskRun(r), t) })
 }

@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // testNotificationChannel makes every node send a test message to the named notification channel. Only the leader sends
@@ -15,9 +15,9 @@ func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error
 	if err != nil {
 		return api.ChannelTested{}, err
 	}
-	hasName := func(channel saltpeter.Channel) bool { return channel.Name == name }
+	hasName := func(channel model.Channel) bool { return channel.Name == name }
 	if !slices.ContainsFunc(view.Settings().Channels, hasName) {
-		return api.ChannelTested{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no channel %q", name).
+		return api.ChannelTested{}, model.Errorf(model.CodeNotFound, "there is no channel %q", name).
 			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}
 

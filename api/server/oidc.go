@@ -17,10 +17,10 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Single sign-on uses the OpenID authorization code flow with PKCE (RFC 7636, and OpenID Connect Core 1.0, section
@@ -63,7 +63,7 @@ func (s *Server) SignInURL(ctx context.Context) string {
 	return signOnPath
 }
 
-func (s *Server) oidcSettings(ctx context.Context) *saltpeter.OIDC {
+func (s *Server) oidcSettings(ctx context.Context) *model.OIDC {
 	view, err := s.cfg.Node.Read(ctx, staleRead)
 	if err != nil {
 		return nil
@@ -83,7 +83,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 		settings := s.oidcSettings(r.Context())
 		knownPath := r.URL.Path == signOnPath || r.URL.Path == signOnCallbackPath
 		if settings == nil || r.Method != http.MethodGet || !knownPath {
-			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").
+			c.respondError(model.Errorf(model.CodeNotFound, "single sign-on is not configured").
 				WithHint("see oidc in saltpeter_config"))
 			return
 		}
@@ -99,7 +99,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 func (c *apiCall) signOnLimitKey() string { return "sign-on " + c.addrLimitKey() }
 
 // beginSignOn stores a new signInState in the browser's cookie, and redirects the browser to the OpenID provider.
-func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
+func (c *apiCall) beginSignOn(settings *model.OIDC) error {
 	if wait := c.srv.authFailures.Delay(c.signOnLimitKey()); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
@@ -120,7 +120,7 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 
 	// The session's token goes to the address to which the provider sends the browser back.
 	if !strings.HasPrefix(base, "https://") && c.checkBrowserChannel() != nil {
-		return saltpeter.Errorf(saltpeter.CodeForbidden,
+		return model.Errorf(model.CodeForbidden,
 			"single sign-on would end at %s, which is not encrypted", base).
 			WithHint("use https, also in public_url and oidc.url, or set trust_network: true")
 	}
@@ -153,13 +153,13 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 
 // finishSignOn handles the browser's return from the OpenID provider. It checks the provider's response, and signs the
 // user in.
-func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
+func (c *apiCall) finishSignOn(settings *model.OIDC) error {
 	if err := c.checkBrowserChannel(); err != nil {
 		return err
 	}
 	state, ok := c.readSignInState()
 	if !ok {
-		return saltpeter.Errorf(saltpeter.CodeForbidden,
+		return model.Errorf(model.CodeForbidden,
 			"no sign-in was started in this browser, or it took longer than %s", signOnTimeout).
 			WithHint("sign in again: %s", signOnPath)
 	}
@@ -167,11 +167,11 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 
 	query := c.r.URL.Query()
 	if query.Get("state") != state.State || state.State == "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").
+		return model.Errorf(model.CodeForbidden, "the provider's answer belongs to another sign-in attempt").
 			WithHint("sign in again: %s", signOnPath)
 	}
 	if errorCode := query.Get("error"); errorCode != "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s",
+		return model.Errorf(model.CodeForbidden, "the provider refused the sign-in: %s",
 			plain.SingleLine(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
 
@@ -186,7 +186,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 // exchangeCodeForClaims sends the authorization code to the OpenID provider, and returns the verified claims about the
 // user, such as the name and groups.
 func (c *apiCall) exchangeCodeForClaims(
-	settings *saltpeter.OIDC, state *signInState, code string,
+	settings *model.OIDC, state *signInState, code string,
 ) (map[string]any, error) {
 	provider, client, err := c.srv.oidcProvider.get(c.ctx(), settings)
 	if err != nil {
@@ -201,7 +201,7 @@ func (c *apiCall) exchangeCodeForClaims(
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
 		err = bounded.ShortenError(err)
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).
+		return nil, model.Errorf(model.CodeForbidden, "the provider rejected the code: %w", err).
 			WithHint("sign in again: %s", signOnPath)
 	}
 
@@ -211,10 +211,10 @@ func (c *apiCall) exchangeCodeForClaims(
 	idToken, err := idVerifier.Verify(ctx, rawIDToken)
 	if err != nil {
 		err = bounded.ShortenError(err)
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
+		return nil, model.Errorf(model.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
 	if idToken.Nonce != state.Nonce {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden,
+		return nil, model.Errorf(model.CodeForbidden,
 			"the provider's answer belongs to another sign-in attempt")
 	}
 	claims := map[string]any{}
@@ -242,7 +242,7 @@ func (c *apiCall) exchangeCodeForClaims(
 
 // startSession creates a session token for the user identified by the OpenID claims, and sends the browser to
 // redirectPath.
-func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, redirectPath string) error {
+func (c *apiCall) startSession(settings *model.OIDC, claims map[string]any, redirectPath string) error {
 	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
@@ -256,15 +256,15 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	secret := api.NewSecret()
 	now := c.now()
 	c.actor.Name = name
-	c.actor.Origin = saltpeter.SignOnOrigin + " " + c.r.RemoteAddr
+	c.actor.Origin = model.SignOnOrigin + " " + c.r.RemoteAddr
 	if err := c.evictTokens(name); err != nil { // makes room by revoking old tokens
 		return err
 	}
-	token := saltpeter.Token{
+	token := model.Token{
 		Name:          sessionTokenName(name, rand.Text()),
 		Role:          role,
 		Groups:        allowedGroups,
-		Hash:          saltpeter.DigestOf([]byte(secret)),
+		Hash:          model.DigestOf([]byte(secret)),
 		ExpiresMillis: now.Add(sessionLifetime).UnixMilli(),
 	}
 	if _, err := c.node.PutToken(c.ctx(), c.actor, token); err != nil {
@@ -275,7 +275,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 
 	// If the provider left out the user's groups, the user may be entitled to a higher role. Show a warning then.
 	allGroups := slices.Collect(maps.Keys(settings.Roles))
-	highestRole := saltpeter.FormatRoleSpec(roleForGroups(settings.Roles, allGroups))
+	highestRole := model.FormatRoleSpec(roleForGroups(settings.Roles, allGroups))
 	roleMayBeTooLow := omittedErr != nil && token.RoleSpec() != highestRole
 	if roleMayBeTooLow && c.srv.cfg.ProblemPage != nil {
 		problem := api.NewProblem(omittedErr)
@@ -317,7 +317,7 @@ func (c *apiCall) readSignInState() (state signInState, ok bool) {
 
 // clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
 // this request used.
-func (c *apiCall) clusterBaseURL(settings *saltpeter.OIDC) string {
+func (c *apiCall) clusterBaseURL(settings *model.OIDC) string {
 	publicURL := ""
 	if view, err := c.localView(); err == nil {
 		publicURL = view.Settings().PublicURL

@@ -6,21 +6,21 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
 	// maxUserNameLen limits the length of a user's name. It leaves room for the suffix that sessionTokenName adds.
-	maxUserNameLen = saltpeter.MaxTokenName - 8
+	maxUserNameLen = model.MaxTokenName - 8
 	// maxShownGroups limits how many of a user's groups an error message lists.
 	maxShownGroups = 20
 )
 
 // mergeClaims calls decode to get additional OpenID claims, and adds them to the claims map. It does not overwrite
 // existing claims. If decode fails, it adds nothing.
-func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
+func mergeClaims(claims map[string]any, settings *model.OIDC, decode func(any) error) {
 	extra := map[string]any{}
 	if decode(&extra) != nil {
 		return
@@ -64,7 +64,7 @@ func findClaim(claims map[string]any, name string) any {
 
 // checkGroupsNotOmitted returns an error if the OpenID provider omitted the user's groups because there are too many,
 // as Microsoft Entra ID does. name is the user's name, for the error message.
-func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name string) error {
+func checkGroupsNotOmitted(settings *model.OIDC, claims map[string]any, name string) error {
 	// Entra ID marks the omission in one of two ways: it lists the claim in _claim_names, or it sets hasgroups.
 	omittedClaims, _ := claims["_claim_names"].(map[string]any)
 	hasGroupsFlag := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
@@ -72,7 +72,7 @@ func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name
 	if !markedAsOmitted || findClaim(claims, settings.GroupsClaim) != nil {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden,
+	return model.Errorf(model.CodeForbidden,
 		"the provider sent no groups of %s: there are too many to list", name).
 		WithHint("in Entra ID, either let the token hold only the groups assigned to the application,\n" +
 			"or use app roles, with groups_claim: roles in saltpeter_config")
@@ -80,9 +80,9 @@ func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name
 
 // groupsHaveNoRoleError returns the sign-on error for a user who has no role through any group. The message lists the
 // groups that the OpenID provider sent, because the cause is often a group name that doesn't match the configuration.
-func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
+func groupsHaveNoRoleError(settings *model.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeForbidden,
+		return model.Errorf(model.CodeForbidden,
 			"no group of %s may use this cluster: the provider sent nothing in the claim %s",
 			name, settings.GroupsClaim).
 			WithHint("let the provider add the groups to its ID tokens, or name the claim that has them: " +
@@ -90,7 +90,7 @@ func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name strin
 	}
 
 	shown := units.JoinNames(groups, len(groups), maxShownGroups)
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s",
+	return model.Errorf(model.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s",
 		name, plain.SingleLine(shown, maxShownText)).
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
@@ -102,7 +102,7 @@ func userNameFromClaims(claims map[string]any, claim string) string {
 		text, _ := findClaim(claims, key).(string)
 		// Replace the characters that a token name may not contain.
 		name := strings.Map(func(r rune) rune {
-			if saltpeter.CheckTokenName(string(r)) != nil {
+			if model.CheckTokenName(string(r)) != nil {
 				return '_'
 			}
 			return r
@@ -136,7 +136,7 @@ func claimStrings(claim any) (list []string) {
 // each OpenID group to a role. The key "*" applies to every user.
 //
 // If the user may operate only certain groups of jobs, jobGroups lists those groups. Otherwise jobGroups is nil.
-func roleForGroups(roles map[string]string, userGroups []string) (role saltpeter.Role, jobGroups []string) {
+func roleForGroups(roles map[string]string, userGroups []string) (role model.Role, jobGroups []string) {
 	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {
 		// Keycloak prefixes group names with a slash.
@@ -144,7 +144,7 @@ func roleForGroups(roles map[string]string, userGroups []string) (role saltpeter
 		if !isMember {
 			continue
 		}
-		groupRole, grantedJobGroups, err := saltpeter.ParseRoleSpec(roles[group])
+		groupRole, grantedJobGroups, err := model.ParseRoleSpec(roles[group])
 		if err != nil || groupRole < role {
 			continue
 		}

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const discoveryPath = "/.well-known/openid-configuration"
@@ -48,8 +48,8 @@ func startFaultyProvider(t *testing.T, path string, fault http.HandlerFunc) (iss
 func trySignIn(t *testing.T, issuer string) (page, log string) {
 	t.Helper()
 	n := apitest.New()
-	n.Configure(func(settings *saltpeter.Settings) {
-		settings.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter"}
+	n.Configure(func(settings *model.Settings) {
+		settings.OIDC = &model.OIDC{Issuer: issuer, ClientID: "saltpeter"}
 	})
 	return trySignInOnNode(t, n)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/cache"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
 )
 
 const (
@@ -32,7 +32,7 @@ const (
 // settings or the CA file change.
 type oidcProviderCache struct {
 	mu        sync.Mutex // guards what follows
-	settings  *saltpeter.OIDC
+	settings  *model.OIDC
 	caVersion cache.FileVersion
 	provider  *oidc.Provider
 	client    *http.Client
@@ -40,7 +40,7 @@ type oidcProviderCache struct {
 
 // get returns the OpenID provider for the given settings, and its HTTP client. Unless they are cached, it fetches the
 // provider's endpoints (OpenID discovery).
-func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
+func (p *oidcProviderCache) get(ctx context.Context, settings *model.OIDC) (*oidc.Provider, *http.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	caVersion := cache.VersionOfFile(settings.CAFile)
@@ -56,12 +56,12 @@ func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), settings.Issuer)
 	if err != nil {
 		err = bounded.ShortenError(err)
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w",
+		return nil, nil, model.Errorf(model.CodeUnavailable, "single sign-on at %s failed: %w",
 			settings.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
 	}
 	if size := len(provider.Endpoint().AuthURL); size > maxOIDCAuthURLLen {
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
+		return nil, nil, model.Errorf(model.CodeUnavailable,
 			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
 			settings.Issuer, size, maxOIDCAuthURLLen)
 	}
@@ -73,7 +73,7 @@ func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (
 	return provider, client, nil
 }
 
-func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
+func newOIDCHTTPClient(settings *model.OIDC) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
 	client := &http.Client{Timeout: oidcProviderTimeout, Transport: bounded.Transport(transport, maxOIDCResponseBytes)}
@@ -96,7 +96,7 @@ func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 
 // newOAuthConfig returns this server's OAuth 2.0 client configuration. redirectURL is where the provider sends the
 // browser after the user has signed in.
-func newOAuthConfig(settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string) (*oauth2.Config, error) {
+func newOAuthConfig(settings *model.OIDC, provider *oidc.Provider, redirectURL string) (*oauth2.Config, error) {
 	secret := os.Getenv(settings.SecretEnv)
 	if settings.SecretFile != "" {
 		text, err := os.ReadFile(settings.SecretFile)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestRolesClaimMayBeAnObject(t *testing.T) {
@@ -13,7 +13,7 @@ func TestRolesClaimMayBeAnObject(t *testing.T) {
 
 	role, _ := roleForGroups(map[string]string{"sre": "admin"}, claimStrings(findClaim(claims, claim)))
 
-	if role != saltpeter.RoleAdmin {
+	if role != model.RoleAdmin {
 		t.Errorf("role = %s, want admin", role)
 	}
 }
@@ -24,14 +24,14 @@ func TestRoleForGroups(t *testing.T) {
 	}
 	for _, test := range []struct {
 		groups []string
-		role   saltpeter.Role
+		role   model.Role
 		jobs   []string
 	}{
-		{nil, saltpeter.RoleViewer, nil},
-		{[]string{"strangers"}, saltpeter.RoleViewer, nil},
-		{[]string{"web", "db"}, saltpeter.RoleOperator, []string{"cdn", "db", "web"}},
-		{[]string{"web", "ops", "db"}, saltpeter.RoleOperator, nil},
-		{[]string{"web", "sre"}, saltpeter.RoleAdmin, nil},
+		{nil, model.RoleViewer, nil},
+		{[]string{"strangers"}, model.RoleViewer, nil},
+		{[]string{"web", "db"}, model.RoleOperator, []string{"cdn", "db", "web"}},
+		{[]string{"web", "ops", "db"}, model.RoleOperator, nil},
+		{[]string{"web", "sre"}, model.RoleAdmin, nil},
 	} {
 		if role, jobs := roleForGroups(roles, test.groups); role != test.role || !slices.Equal(jobs, test.jobs) {
 			t.Errorf("groups %v: unexpected role %s or jobs %v", test.groups, role, jobs)

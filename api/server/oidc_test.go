@@ -17,10 +17,10 @@ import (
 	"github.com/zitadel/oidc/v3/example/server/storage"
 	"github.com/zitadel/oidc/v3/pkg/oidc"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeUserStore is the provider's user storage, with extra claims for one user.
@@ -80,9 +80,9 @@ func startProviderWithClaims(t *testing.T, claims map[string]any) (site string, 
 	provider.Start()
 	t.Cleanup(provider.Close)
 	t.Setenv("OIDC_TEST_SECRET", "hush")
-	n.Configure(func(settings *saltpeter.Settings) {
+	n.Configure(func(settings *model.Settings) {
 		settings.Auth = "token"
-		settings.OIDC = &saltpeter.OIDC{
+		settings.OIDC = &model.OIDC{
 			Issuer:      issuer,
 			ClientID:    "saltpeter",
 			SecretEnv:   "OIDC_TEST_SECRET",
@@ -162,7 +162,7 @@ func TestSignInWithProvider(t *testing.T) {
 	if left := time.Until(time.UnixMilli(token.ExpiresMillis)); left < 11*time.Hour || left > 12*time.Hour {
 		t.Errorf("token expires in %s, want 11h to 12h", left)
 	}
-	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "admin"}, token.Hash); err != nil {
+	if _, err := n.RevokeToken(t.Context(), model.Actor{Name: "admin"}, token.Hash); err != nil {
 		t.Fatal(err)
 	}
 	if _, status := whoami(t, browser, site); status != http.StatusUnauthorized {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // startSigningProvider starts an OpenID provider whose ID tokens are valid, except for the claims in overrides.
@@ -61,8 +61,8 @@ func TestSignInChecksClaimsOfIDToken(t *testing.T) {
 	} {
 		issuer := startSigningProvider(t, test.overrides)
 		n := apitest.New()
-		n.Configure(func(settings *saltpeter.Settings) {
-			settings.OIDC = &saltpeter.OIDC{
+		n.Configure(func(settings *model.Settings) {
+			settings.OIDC = &model.OIDC{
 				Issuer: issuer, ClientID: "saltpeter", NameClaim: "sub", GroupsClaim: "groups",
 				Roles: map[string]string{"ops": "operator"},
 			}

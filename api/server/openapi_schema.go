@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
@@ -112,7 +112,7 @@ var enumValues = map[string][]string{
 	"OutputPiece.encoding": {"utf-8", "base64"},
 
 	"PlannedManualStart.state": {
-		saltpeter.StartPlanned, api.StartStarted, saltpeter.StartSkipped, saltpeter.StartCanceled,
+		model.StartPlanned, api.StartStarted, model.StartSkipped, model.StartCanceled,
 	},
 }
 
@@ -126,7 +126,7 @@ func schemaName(t reflect.Type) string {
 		// Page[path/to/api.Run] becomes PageOfRun. The closing bracket is removed below.
 		name = "PageOf" + itemType[strings.LastIndexByte(itemType, '.')+1:]
 	} else if !strings.HasPrefix(t.PkgPath(), apiPackage) {
-		name = t.String() // qualify types from other packages
+		name = strings.Replace(t.String(), "model.", "saltpeter.", 1) // qualify types from other packages
 	}
 
 	// Keep the schema names that generated clients already use.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeBackends implements the optional backends, so that the server has all its routes.
@@ -38,19 +38,19 @@ func (fakeBackends) Cluster(context.Context) (api.Cluster, error) {
 func (fakeBackends) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Check: "x"}}}, nil
 }
-func (fakeBackends) Moved(context.Context, saltpeter.Actor) (api.Member, error) {
+func (fakeBackends) Moved(context.Context, model.Actor) (api.Member, error) {
 	return api.Member{Name: "sp-1"}, nil
 }
-func (fakeBackends) Init(context.Context, saltpeter.Actor, bool) (api.ClusterBegun, error) {
+func (fakeBackends) Init(context.Context, model.Actor, bool) (api.ClusterBegun, error) {
 	return api.ClusterBegun{}, nil
 }
-func (fakeBackends) Leave(context.Context, saltpeter.Actor, bool) (api.Removed, error) {
+func (fakeBackends) Leave(context.Context, model.Actor, bool) (api.Removed, error) {
 	return api.Removed{}, nil
 }
-func (fakeBackends) Remove(context.Context, saltpeter.Actor, string, bool) (api.Removed, error) {
+func (fakeBackends) Remove(context.Context, model.Actor, string, bool) (api.Removed, error) {
 	return api.Removed{}, nil
 }
-func (fakeBackends) Transfer(context.Context, saltpeter.Actor, string) (api.Transferred, error) {
+func (fakeBackends) Transfer(context.Context, model.Actor, string) (api.Transferred, error) {
 	return api.Transferred{}, nil
 }
 func (fakeBackends) Masters(context.Context) []api.SaltMaster { return []api.SaltMaster{{Name: "m"}} }
@@ -58,7 +58,7 @@ func (fakeBackends) Match(context.Context, string, []string, bool) (api.Matched,
 	return api.Matched{Targets: []string{}, Machines: []api.MatchedMachine{{Machine: "db07", Known: true}}}, nil
 }
 
-func (f fakeBackends) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+func (f fakeBackends) MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error) {
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 func (fakeBackends) Diagnose(context.Context, []string) (api.Health, error) {
@@ -69,7 +69,7 @@ func (fakeBackends) DiagnoseFleet(context.Context, string) (api.Diagnosis, error
 }
 func (fakeBackends) Save(context.Context, io.Writer, api.SaveOptions) error { return nil }
 func (fakeBackends) Restore(
-	_ context.Context, _ saltpeter.Actor, r io.Reader, _ api.RestoreOptions,
+	_ context.Context, _ model.Actor, r io.Reader, _ api.RestoreOptions,
 ) (api.Restored, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Restored{}, err
@@ -118,15 +118,15 @@ var samplePathValues = strings.NewReplacer(
 func newFullHandler(t *testing.T) http.Handler {
 	t.Helper()
 	n := apitest.SampleNode()
-	token := saltpeter.Token{Name: "mira", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
+	token := model.Token{Name: "mira", Role: model.RoleViewer, Hash: model.DigestOf([]byte("x"))}
+	if _, err := n.PutToken(t.Context(), model.Actor{}, token); err != nil {
 		t.Fatal(err)
 	}
-	req := saltpeter.StartRequest{Job: "backup_databases", At: 1795485600, Machines: []string{"server01"}}
-	if _, err := n.PlanStart(t.Context(), saltpeter.Actor{Name: "mira"}, req); err != nil {
+	req := model.StartRequest{Job: "backup_databases", At: 1795485600, Machines: []string{"server01"}}
+	if _, err := n.PlanStart(t.Context(), model.Actor{Name: "mira"}, req); err != nil {
 		t.Fatal(err)
 	}
-	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })
+	n.Configure(func(s *model.Settings) { s.Channels = []model.Channel{{Name: "ops"}} })
 	backends := fakeBackends{}
 	s, err := server.New(server.Config{
 		Node:     n,

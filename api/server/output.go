@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -78,7 +78,7 @@ func (c *apiCall) getOutput() error {
 }
 
 func (c *apiCall) sendJSONOutput(
-	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
+	run *model.Run, target *model.Target, out summary.Output, offset, limit int64,
 ) error {
 	if limit == noLimit {
 		limit = defaultJSONOutputSize
@@ -90,7 +90,7 @@ func (c *apiCall) sendJSONOutput(
 
 // readOutputChunk reads up to limit bytes of output, starting at offset.
 func readOutputChunk(
-	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
+	run *model.Run, target *model.Target, out summary.Output, offset, limit int64,
 ) (api.OutputPiece, error) {
 	final, size := out.Final(), out.Size()
 	available := max(size-offset, 0)
@@ -110,7 +110,7 @@ func readOutputChunk(
 		Final:    final,
 		LeftOut:  target.LeftOut,
 		Dropped:  run.OutputDropped,
-		Gaps:     append([]saltpeter.OutputGap{}, out.Gaps()...), // encode nil as [], not null
+		Gaps:     append([]model.OutputGap{}, out.Gaps()...), // encode nil as [], not null
 		Encoding: "utf-8",
 		Data:     string(data),
 	}
@@ -124,7 +124,7 @@ func readOutputChunk(
 // sendOutputEvents streams output as server-sent events: an "output" event for each chunk, and an "end" event when the
 // output is complete. Each event ID is the offset after the chunk, so a client can resume on any node.
 func (c *apiCall) sendOutputEvents(
-	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64,
+	run *model.Run, target *model.Target, out summary.Output, offset int64,
 ) error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error

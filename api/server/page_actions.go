@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The actions in this file share their code with the API's handlers. They don't check access, so the PageRequest must
@@ -20,7 +20,7 @@ func (p *PageRequest) withContext(ctx context.Context) *apiCall {
 
 // Start starts a manual run on req.Machines, or on all of the job's machines if none are named. Repeating an
 // idempotency key returns the same run.
-func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
+func (p *PageRequest) Start(ctx context.Context, req model.StartRequest) (api.Run, error) {
 	var err error
 	if req.Machines, err = checkMachineNames(req.Machines); err != nil {
 		return api.Run{}, err
@@ -34,7 +34,7 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 
 // PlanStart is like Start, but plans the run for the given time.
 func (p *PageRequest) PlanStart(
-	ctx context.Context, req saltpeter.StartRequest, at api.Time,
+	ctx context.Context, req model.StartRequest, at api.Time,
 ) (planned api.PlannedManualStart, err error) {
 	if req.Machines, err = checkMachineNames(req.Machines); err != nil {
 		return planned, err
@@ -69,11 +69,11 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 		return api.Run{}, err
 	}
 	if failing.ParameterConflict != "" {
-		return api.Run{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", failing.ParameterConflict).
+		return api.Run{}, model.Errorf(model.CodeConflict, "%s", failing.ParameterConflict).
 			WithHint("start each failed run again from its own page")
 	}
 	return p.Start(ctx,
-		saltpeter.StartRequest{Job: job, Key: key, Note: note, Parent: failing.Run, Machines: failing.Machines})
+		model.StartRequest{Job: job, Key: key, Note: note, Parent: failing.Run, Machines: failing.Machines})
 }
 
 // Kill kills a run on the given machines, or on all of its machines if the list is empty. If run is the ID of a start
@@ -87,7 +87,7 @@ func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (
 func (p *PageRequest) SetWindow(
 	ctx context.Context, scope, name string, isPause bool, reason string, endTime api.Time,
 ) (api.Window, error) {
-	return p.setMaintenanceOrPause(ctx, scope, saltpeter.Window{Name: name, Pause: isPause},
+	return p.setMaintenanceOrPause(ctx, scope, model.Window{Name: name, Pause: isPause},
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}})
 }
 
@@ -96,12 +96,12 @@ func (p *PageRequest) SetWindow(
 func (p *PageRequest) PlanMaintenance(
 	ctx context.Context, scope, name, reason string, startTime, endTime api.Time,
 ) (api.Window, error) {
-	return p.setMaintenanceOrPause(ctx, scope, saltpeter.Window{Name: name},
+	return p.setMaintenanceOrPause(ctx, scope, model.Window{Name: name},
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}, From: startTime})
 }
 
 func (p *PageRequest) setMaintenanceOrPause(
-	ctx context.Context, scope string, w saltpeter.Window, body api.MaintenanceBody,
+	ctx context.Context, scope string, w model.Window, body api.MaintenanceBody,
 ) (_ api.Window, err error) {
 	if w.Scope, err = parseMaintenanceScope(scope); err != nil {
 		return api.Window{}, err
@@ -132,7 +132,7 @@ func (p *PageRequest) EndWindow(ctx context.Context, w api.Window) (api.Lifted, 
 	if err != nil {
 		return api.Lifted{}, err
 	}
-	return p.withContext(ctx).endWindows(saltpeter.WindowFilter{
+	return p.withContext(ctx).endWindows(model.WindowFilter{
 		Scope: scope, Name: w.Name, Pause: w.Pause, FromMillis: int64(w.From), Owner: w.Owner,
 	})
 }
@@ -157,7 +157,7 @@ func (p *PageRequest) MaintenanceImpactBetween(
 	if err != nil {
 		return api.Impact{}, err
 	}
-	template := saltpeter.Window{
+	template := model.Window{
 		Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime), Planned: startTime != 0,
 		Owner: p.c.windowActor().Owner(),
 	}
@@ -195,7 +195,7 @@ func (p *PageRequest) Health(ctx context.Context) (api.Health, error) {
 // TransferLeader transfers leadership to the named member, or to the most up-to-date member if memberName is empty.
 func (p *PageRequest) TransferLeader(ctx context.Context, memberName string) (api.Transferred, error) {
 	if p.c.srv.cfg.Cluster == nil {
-		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster")
+		return api.Transferred{}, model.Errorf(model.CodeUnavailable, "this node is not part of a cluster")
 	}
 	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, memberName)
 }
@@ -203,7 +203,7 @@ func (p *PageRequest) TransferLeader(ctx context.Context, memberName string) (ap
 // DiagnoseMachine checks whether this node can reach a machine, and returns the result of each check.
 func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]api.Check, error) {
 	if p.c.srv.cfg.Machines == nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
+		return nil, model.Errorf(model.CodeUnavailable, "this node can't start commands on machines")
 	}
 	machines, err := checkMachineNames([]string{machine})
 	if err != nil {

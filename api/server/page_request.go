@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // pageRankingTimeout limits how long a web page spends ranking machines by their failures. API requests have no time
@@ -39,13 +39,13 @@ func (p *PageRequest) Caller() api.Who {
 	caller := p.c.caller
 	out := api.Who{Name: caller.name, How: caller.authMethod, Groups: caller.groups}
 	if caller.role != noRole {
-		out.Role = saltpeter.FormatRoleSpec(caller.role, caller.groups)
+		out.Role = model.FormatRoleSpec(caller.role, caller.groups)
 	}
 	return out
 }
 
 // Role returns the caller's role, without its groups.
-func (p *PageRequest) Role() saltpeter.Role { return p.c.caller.role }
+func (p *PageRequest) Role() model.Role { return p.c.caller.role }
 
 // May reports whether the caller has the given permission.
 func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permissions[need].minRole }

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Lists are sent in pages. Each page has a cursor, which the client passes back to get the next page. A cursor is the
@@ -125,7 +125,7 @@ func decodeNumericCursor(kind byte, cursor string, bits int) (uint64, error) {
 }
 
 func invalidCursorError(cursor string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "cursor %q does not belong to this list", cursor).
+	return model.Errorf(model.CodeInvalid, "cursor %q does not belong to this list", cursor).
 		WithHint("pass next_cursor from the previous page unchanged, or leave it out")
 }
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // FuzzCursor checks that any text is either a cursor that survives a round trip, or is rejected with CodeInvalid.
@@ -18,7 +18,7 @@ func FuzzCursor(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, kind := range []byte{cursorJobs, cursorRuns, cursorMachines, cursorSkips, cursorConfig} {
 			key, err := decodeCursor(kind, text)
-			if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeInvalid {
+			if err != nil && model.CodeOf(err) != model.CodeInvalid {
 				t.Fatalf("decodeCursor(%c, %q) = %v, want nil or CodeInvalid", kind, text, err)
 			}
 			if again, err2 := decodeCursor(kind, encodeCursor(kind, key)); err == nil && key != "" &&
@@ -49,7 +49,7 @@ func FuzzBody(f *testing.F) {
 		if err == nil && body.For < 0 {
 			t.Fatalf("%q decoded to the negative duration %v", raw, time.Duration(body.For))
 		}
-		if err != nil && (saltpeter.CodeOf(err) != saltpeter.CodeInvalid || err.Error() == "") {
+		if err != nil && (model.CodeOf(err) != model.CodeInvalid || err.Error() == "") {
 			t.Fatalf("%q: error = %v, want CodeInvalid with a message", raw, err)
 		}
 	})

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A planned start is a manual run that a user has scheduled for a later time. When it is due, it becomes a run with the
@@ -30,7 +30,7 @@ func (c *apiCall) listPlannedStarts() error {
 		summarizer := c.summarizerFor(view)
 
 		// Predicting a start's problems is slow, so describe only the starts on this page.
-		view.ScanPlannedStarts(afterMillis, afterID, func(p saltpeter.PlannedStart) bool {
+		view.ScanPlannedStarts(afterMillis, afterID, func(p model.PlannedStart) bool {
 			if j, ok := view.Job(p.Request.Job); ok {
 				p.Group = j.Job.Group // the job may have moved
 			}
@@ -59,7 +59,7 @@ func (c *apiCall) listPlannedStarts() error {
 // every job.
 func matchesJobList(list, job string) bool {
 	for _, name := range summary.SplitNames(list) {
-		if name == job || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, job)) {
+		if name == job || (model.IsPattern(name) && model.MatchPattern(name, job)) {
 			return true
 		}
 	}
@@ -68,7 +68,7 @@ func matchesJobList(list, job string) bool {
 
 // respondWithPlannedStart schedules a manual run for the given time. It then responds with 202 Accepted and a
 // description of the planned run.
-func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Time) error {
+func (c *apiCall) respondWithPlannedStart(req model.StartRequest, at api.Time) error {
 	planned, err := c.planManualRun(req, at)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Tim
 }
 
 // planManualRun validates req and schedules its run for the given time, rounded up to a whole second.
-func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.PlannedManualStart, error) {
+func (c *apiCall) planManualRun(req model.StartRequest, at api.Time) (api.PlannedManualStart, error) {
 	// Don't reject past times here: a client must be able to repeat an accepted request after the planned time has
 	// passed. The state machine validates the time.
 	req.At = (int64(at) + 999) / 1000 // milliseconds to seconds
@@ -100,7 +100,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	}
 	planned, err := c.summarizerFor(view).PlannedStart(id)
 	if err != nil {
-		return planned, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", id)
+		return planned, model.Errorf(model.CodeNotFound, "run %s is no longer in the history", id)
 	}
 	return planned, nil
 }
@@ -109,14 +109,14 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 // list of machines must be empty, because a planned start can only be canceled as a whole.
 func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, error) {
 	if len(machines) > 0 {
-		return api.Killed{}, saltpeter.Errorf(saltpeter.CodeConflict,
+		return api.Killed{}, model.Errorf(model.CodeConflict,
 			"%s is a planned start, which can't be canceled on single machines", id).
 			WithHint("name no machines to cancel it entirely, then plan it again for the machines that you want")
 	}
 
 	// CodeNotFound may mean that the start has just become a run, so look for that run before giving up.
 	cancelErr := c.node.CancelPlannedStart(c.ctx(), c.actor, id)
-	if cancelErr != nil && saltpeter.CodeOf(cancelErr) != saltpeter.CodeNotFound {
+	if cancelErr != nil && model.CodeOf(cancelErr) != model.CodeNotFound {
 		return api.Killed{}, cancelErr
 	}
 	view, err := c.readStateAfterWrite()
@@ -134,7 +134,7 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 // countCanceledStarts returns how many of the named actor's starts are pending in before, and canceled in after.
 func countCanceledStarts(before, after summary.View, actor string) (count int) {
 	for _, p := range before.PlannedStarts(allJobs) {
-		if current, _ := after.PlannedStart(p.ID); p.Actor == actor && current.State == saltpeter.StartCanceled {
+		if current, _ := after.PlannedStart(p.ID); p.Actor == actor && current.State == model.StartCanceled {
 			count++
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -24,10 +24,10 @@ const (
 )
 
 func addDeployJob(n *apitest.Node, versionPattern string) {
-	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
+	n.AddJob("deploy", func(s *model.JobStatus) {
 		s.Job.Schedule.Year = "2020"
 		s.Job.Parameters = map[string]string{"VERSION": versionPattern}
-		s.Digest = saltpeter.DigestOf([]byte(versionPattern))
+		s.Digest = model.DigestOf([]byte(versionPattern))
 	})
 }
 
@@ -95,16 +95,16 @@ func TestPlanRequestChecksParametersAndRoundsTimeUp(t *testing.T) {
 func TestPlannedStartWarnsAboutMaintenanceAtItsTime(t *testing.T) {
 	const at = plannedUnix * 1000
 	for _, test := range []struct {
-		window saltpeter.Window
+		window model.Window
 		want   string
 	}{
-		{saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: at}, "everything is in maintenance then"},
-		{saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "main", Reason: "SAN"}, "group main is in maintenance"},
-		{saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "d*", Pattern: true}, "job d* is in maintenance"},
-		{saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web2", FromMillis: at}, "maintenance: web2"},
-		{saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web3"}, ""},
-		{saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: at}, ""},
-		{saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", Pause: true}, ""},
+		{model.Window{Scope: model.ScopeAll, FromMillis: at}, "everything is in maintenance then"},
+		{model.Window{Scope: model.ScopeGroup, Name: "main", Reason: "SAN"}, "group main is in maintenance"},
+		{model.Window{Scope: model.ScopeJob, Name: "d*", Pattern: true}, "job d* is in maintenance"},
+		{model.Window{Scope: model.ScopeMachine, Name: "web2", FromMillis: at}, "maintenance: web2"},
+		{model.Window{Scope: model.ScopeMachine, Name: "web3"}, ""},
+		{model.Window{Scope: model.ScopeAll, UntilMillis: at}, ""},
+		{model.Window{Scope: model.ScopeJob, Name: "deploy", Pause: true}, ""},
 	} {
 		n, h := newNodeWithPlannedStart(t)
 		n.AddWindow(test.window)
@@ -117,13 +117,13 @@ func TestPlannedStartWarnsAboutMaintenanceAtItsTime(t *testing.T) {
 
 func TestPlannedStartWarnsAboutScheduledStartInSameSecond(t *testing.T) {
 	n, h := newNodeWithPlannedStart(t)
-	n.AddJob("deploy", func(s *saltpeter.JobStatus) { // due every hour
+	n.AddJob("deploy", func(s *model.JobStatus) { // due every hour
 		s.Job.Parameters = map[string]string{"VERSION": ".+"}
 	})
 	if got := planDeploy(t, h).Warnings; len(got) != 1 || !strings.Contains(got[0], "also scheduled") {
 		t.Errorf("warnings = %q, want one about the scheduled start", got)
 	}
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", Pause: true})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "deploy", Pause: true})
 	if got := planDeploy(t, h).Warnings; len(got) > 0 {
 		t.Errorf("warnings = %q, want none for a paused job", got)
 	}
@@ -151,7 +151,7 @@ func TestPlannedStartOfRemovedJobIsListedAndCancelable(t *testing.T) {
 // justDueNode turns a planned start into a run just before a request cancels it.
 type justDueNode struct{ *apitest.Node }
 
-func (n justDueNode) CancelPlannedStart(ctx context.Context, actor saltpeter.Actor, id string) error {
+func (n justDueNode) CancelPlannedStart(ctx context.Context, actor model.Actor, id string) error {
 	n.RunPlannedStart(id)
 	return n.Node.CancelPlannedStart(ctx, actor, id)
 }
@@ -172,11 +172,11 @@ func TestCancelKillsRunThatHasJustStarted(t *testing.T) {
 // A planned start can be skipped in the same second as other starts.
 func TestSkipsOfSameSecondAreAllListed(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("deploy", func(s *saltpeter.JobStatus) { s.Skipped = 4 })
+	n.AddJob("deploy", func(s *model.JobStatus) { s.Skipped = 4 })
 	second := n.Now().Unix()
 	for _, detail := range []string{"a", "b", "c", "d"} {
 		n.AddSkips("deploy",
-			saltpeter.Skip{Reason: saltpeter.SkipChanged, First: second, Last: second, Count: 1, Detail: detail})
+			model.Skip{Reason: model.SkipChanged, First: second, Last: second, Count: 1, Detail: detail})
 	}
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for _, path := range []string{"skips", "jobs/deploy/skips"} {
@@ -194,7 +194,7 @@ func TestSkipsOfSameSecondAreAllListed(t *testing.T) {
 
 func TestAwaitedMachinesAreBoundedAndKillEndsWait(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	n.AddJob("update", func(s *model.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
 	var machines []string
 	for i := range 3000 {
 		machines = append(machines, fmt.Sprintf("desk-%04d", i))
@@ -239,13 +239,13 @@ func TestEndingSessionsKeepsPlannedStarts(t *testing.T) {
 	planWithActiveToken := func() {
 		t.Helper()
 		planned++
-		req := saltpeter.StartRequest{Job: "deploy", At: plannedUnix + planned}
-		if _, err := n.PlanStart(t.Context(), saltpeter.Actor{Name: activeTokenNames(t, n)[0]}, req); err != nil {
+		req := model.StartRequest{Job: "deploy", At: plannedUnix + planned}
+		if _, err := n.PlanStart(t.Context(), model.Actor{Name: activeTokenNames(t, n)[0]}, req); err != nil {
 			t.Fatal(err)
 		}
 	}
-	expired := saltpeter.Token{Name: "old-aaaaaa", Role: saltpeter.RoleOperator, ExpiresMillis: 1}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "sign-on 10.0.0.1:1"}, expired); err != nil {
+	expired := model.Token{Name: "old-aaaaaa", Role: model.RoleOperator, ExpiresMillis: 1}
+	if _, err := n.PutToken(t.Context(), model.Actor{Origin: "sign-on 10.0.0.1:1"}, expired); err != nil {
 		t.Fatal(err)
 	}
 	planWithActiveToken()
@@ -284,7 +284,7 @@ type jobCountingView struct {
 	lookups *int
 }
 
-func (v jobCountingView) Job(name string) (saltpeter.JobStatus, bool) {
+func (v jobCountingView) Job(name string) (model.JobStatus, bool) {
 	*v.lookups++
 	return v.View.Job(name)
 }
@@ -295,8 +295,8 @@ func TestPagingPlannedStartsTakesLinearWork(t *testing.T) {
 	n.AddJob("deploy", nil)
 	var want []string
 	for i := range int64(starts) {
-		req := saltpeter.StartRequest{Job: "deploy", At: plannedUnix + i}
-		id, err := n.PlanStart(t.Context(), saltpeter.Actor{}, req)
+		req := model.StartRequest{Job: "deploy", At: plannedUnix + i}
+		id, err := n.PlanStart(t.Context(), model.Actor{}, req)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // isIdempotent reports whether the request is safe to send again, even if it has already been carried out.
@@ -37,14 +37,14 @@ func (c *apiCall) respondError(err error) {
 	}
 
 	// A write that timed out may still have taken effect. Unless it is safe to repeat, tell the client to check first.
-	if problem.Code == saltpeter.CodeTimeout && !c.isIdempotent() {
+	if problem.Code == model.CodeTimeout && !c.isIdempotent() {
 		problem.Retryable = false
 		problem.Hint = cmp.Or(problem.Hint, api.LookFirst)
 	}
 
 	problem.Instance = c.r.URL.EscapedPath()
 	problem.RequestID = c.actor.Request
-	if problem.Code == saltpeter.CodeInternal {
+	if problem.Code == model.CodeInternal {
 		c.logInternalError(err)
 	}
 
@@ -66,7 +66,7 @@ func (c *apiCall) respondError(err error) {
 	}
 
 	h.Set("Content-Type", "application/problem+json")
-	if problem.Code == saltpeter.CodeUnauthenticated {
+	if problem.Code == model.CodeUnauthenticated {
 		h.Set("WWW-Authenticate", authChallenge(c.r))
 	}
 	body, err := encodeJSON(problem)
@@ -93,11 +93,11 @@ func authChallenge(r *http.Request) string {
 	return `Bearer realm="saltpeter", error="invalid_token"`
 }
 
-// httpError adds an HTTP status or a retry delay to a saltpeter.Error.
+// httpError adds an HTTP status or a retry delay to a model.Error.
 type httpError struct {
 	status     int           // 0 means the default status for the error's code
 	retryAfter time.Duration // how long the client must wait before retrying
-	err        *saltpeter.Error
+	err        *model.Error
 }
 
 func (e *httpError) Error() string { return e.err.Error() }

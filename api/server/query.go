@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -33,18 +33,18 @@ var commonParams = []string{"consistency"}
 func parseQuery(raw string, allowed []string) (queryParams, error) {
 	values, err := url.ParseQuery(raw)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "query string: %w", err).
+		return nil, model.Errorf(model.CodeInvalid, "query string: %w", err).
 			WithHint("percent-encode what is not a letter or a digit")
 	}
 
 	params := queryParams{}
 	for name, occurrences := range values {
 		if !slices.Contains(allowed, name) && !slices.Contains(commonParams, name) {
-			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown parameter %q", name).
+			return nil, model.Errorf(model.CodeInvalid, "unknown parameter %q", name).
 				WithHint("this resource accepts: %s", strings.Join(slices.Concat(allowed, commonParams), ", "))
 		}
 		if len(occurrences) > 1 {
-			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times",
+			return nil, model.Errorf(model.CodeInvalid, "parameter %q is given %d times",
 				name, len(occurrences))
 		}
 		params[name] = occurrences[0]
@@ -60,7 +60,7 @@ func parseQuery(raw string, allowed []string) (queryParams, error) {
 func (c *apiCall) recordParamError(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
 
 func invalidParamError(name, value, want string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
+	return model.Errorf(model.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
 }
 
 // intParam parses an integer parameter in the range [lo, hi]. It returns fallback if the parameter is absent.

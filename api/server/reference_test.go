@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // allRoutes returns the routes of a server that has all optional backends.
@@ -41,7 +41,7 @@ func TestResponsesAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	for e := saltpeter.EventRunClaimed; !strings.HasPrefix(e.String(), "event "); e++ {
+	for e := model.EventRunClaimed; !strings.HasPrefix(e.String(), "event "); e++ {
 		_, types, _ := strings.Cut(string(doc), "\n| `"+eventTopic(e)+"` |")
 		types, _, _ = strings.Cut(types, "\n")
 		if !strings.Contains(types, "`"+e.String()+"`") {

@@ -1,9 +1,9 @@
 package server
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // listResourceUsage lists the shared resources, with the runs that hold or wait for their slots. A resource limits how
@@ -25,7 +25,7 @@ func (c *apiCall) listResourceUsage() error {
 	})
 }
 
-func toAPIResourceSlots(list []saltpeter.SlotUsage) []api.PlacesOf {
+func toAPIResourceSlots(list []model.SlotUsage) []api.PlacesOf {
 	out := make([]api.PlacesOf, len(list))
 	for i, usage := range list {
 		out[i] = api.PlacesOf(usage)

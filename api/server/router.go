@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // router finds the routes for a request path under /api/v1. A name in the path may contain any character, even an
@@ -58,7 +58,7 @@ func (ro *router) routesForPath(r *http.Request) (map[string]route, error) {
 			}
 		}
 	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path).
+	return nil, model.Errorf(model.CodeNotFound, "there is no %s", path).
 		WithHint("the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; " +
 			"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
 }

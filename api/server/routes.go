@@ -6,7 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // routes returns all routes of the API, keyed by method and path, such as "GET jobs/{job}". A path is relative to

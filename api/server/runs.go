@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxScannedRuns limits how many runs are scanned to fill one page of a list. If a filter matches few runs, a page may
@@ -35,7 +35,7 @@ func (c *apiCall) listRuns() error {
 }
 
 // runFromPath returns the run that the request path names.
-func (c *apiCall) runFromPath(view summary.View) (*saltpeter.Run, error) {
+func (c *apiCall) runFromPath(view summary.View) (*model.Run, error) {
 	return summary.FindRun(view, c.r.PathValue("run"))
 }
 
@@ -51,7 +51,7 @@ func (c *apiCall) getRun() error {
 
 // postRun starts a manual run and responds with it. If body.At is set, it plans the run for that time instead.
 func (c *apiCall) postRun(body api.StartBody) error {
-	req := saltpeter.StartRequest{
+	req := model.StartRequest{
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
 	}
 	var err error
@@ -81,9 +81,9 @@ func (c *apiCall) postRun(body api.StartBody) error {
 
 // selectMachinesForRerun turns req into a rerun of an earlier run. It selects only the machines where the earlier run
 // failed.
-func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID string) error {
+func (c *apiCall) selectMachinesForRerun(req *model.StartRequest, runID string) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
-		return saltpeter.Errorf(saltpeter.CodeInvalid,
+		return model.Errorf(model.CodeInvalid,
 			"failed_of already selects the run and its machines: leave out machines and parent")
 	}
 
@@ -99,27 +99,27 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 	req.Parent = run.ID
 	req.Machines = summary.FailedMachinesOfRun(view, run)
 	if len(req.Machines) == 0 && len(summary.CaughtUpMachines(view, run)) > 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict,
+		return model.Errorf(model.CodeConflict,
 			"the unreachable machines of run %s have caught up or are catching up, and no others failed", run.ID)
 	}
 	if len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", run.ID)
+		return model.Errorf(model.CodeConflict, "run %s did not fail on any machine", run.ID)
 	}
 	return nil
 }
 
 // findRunOfJob returns the run that a start of job repeats. That run must belong to the same job.
-func findRunOfJob(view summary.View, id, job string) (*saltpeter.Run, error) {
+func findRunOfJob(view summary.View, id, job string) (*model.Run, error) {
 	run, err := summary.FindRun(view, id)
 	if err == nil && run.Job != job {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, job)
+		return nil, model.Errorf(model.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, job)
 	}
 	return run, err
 }
 
 // startManualRun validates req and starts a manual run. By the time it returns, the run is in this node's copy of the
 // replicated state.
-func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (c *apiCall) startManualRun(req model.StartRequest) (*model.Run, error) {
 	if err := c.checkStartRequest(&req); err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 
 // checkStartRequest validates a request for a manual run, from whichever route or page. It may set req.Parent,
 // req.Parameters and req.Digest.
-func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
+func (c *apiCall) checkStartRequest(req *model.StartRequest) error {
 	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func parseIdempotencyKey(values []string) (string, error) {
 
 	printable := !strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' })
 	if len(values) > 1 || key == "" || len(key) > maxIdempotencyKeyLen || !printable {
-		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the Idempotency-Key header is not usable").
+		return "", model.Errorf(model.CodeInvalid, "the Idempotency-Key header is not usable").
 			WithHint("give it once, with 1 to %d printable ASCII characters without spaces", maxIdempotencyKeyLen)
 	}
 	return key, nil
@@ -182,7 +182,7 @@ func (c *apiCall) idempotencyKeyPrefix(view summary.View) string {
 	case !ok:
 		return "login " + c.caller.name + " "
 	case token.IsSession():
-		return "person " + saltpeter.SessionUser(token.Name) + " "
+		return "person " + model.SessionUser(token.Name) + " "
 	default:
 		return "token " + token.Name + " "
 	}
@@ -190,6 +190,6 @@ func (c *apiCall) idempotencyKeyPrefix(view summary.View) string {
 
 // isRepeatedStart reports whether an earlier request used req's idempotency key. The state machine then decides the
 // answer. Keys from before fsm.Rules6 have no prefix.
-func (c *apiCall) isRepeatedStart(view summary.View, req *saltpeter.StartRequest) bool {
+func (c *apiCall) isRepeatedStart(view summary.View, req *model.StartRequest) bool {
 	return view.HasIdempotencyKey(c.actor.KeyPrefix+req.Key) || view.HasIdempotencyKey(req.Key)
 }

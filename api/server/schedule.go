@@ -2,7 +2,7 @@ package server
 
 import (
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // defaultNextTicks is how many upcoming scheduled times a response lists by default.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -86,7 +86,7 @@ func (c *apiCall) listSaltStates() error {
 	results := summary.SplitNames(c.params["result"])
 	for _, result := range results {
 		if !slices.Contains(api.SaltStateResults(), result) {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "result %q is unknown", result).
+			return model.Errorf(model.CodeInvalid, "result %q is unknown", result).
 				WithHint("allowed: %s", strings.Join(api.SaltStateResults(), ", "))
 		}
 	}

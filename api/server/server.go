@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/ratelimit"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/ratelimit"
 )
 
 // Origin identifies the kind of listener on which a request arrived. Whether a request needs a token depends on its
@@ -89,7 +89,7 @@ type Config struct {
 	DigestKey [32]byte
 	// ShowProblem formats a problem in a configuration file as several lines of text, including the faulty line. The
 	// default is Problem.String.
-	ShowProblem func(saltpeter.Problem) string
+	ShowProblem func(model.Problem) string
 	// Touched tracks which runs change, so that summaries are updated incrementally. If it is nil, they are rebuilt
 	// after every change.
 	Touched *index.ChangeTracker

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A session is the token that a user gets through single sign-on. Its Origin field distinguishes it from the tokens
-// that admins create. Every sign-in creates a session, and a cluster holds only saltpeter.MaxTokens tokens, so old
+// that admins create. Every sign-in creates a session, and a cluster holds only model.MaxTokens tokens, so old
 // sessions are revoked to make room for new tokens.
 
 const (
@@ -52,12 +52,12 @@ func (c *apiCall) evictTokens(user string) error {
 	userSessions := 1 // the new one
 	for i := range tokens {
 		token := &tokens[i]
-		if user != "" && token.IsSession() && token.ValidAt(now) && saltpeter.SessionUser(token.Name) == user {
+		if user != "" && token.IsSession() && token.ValidAt(now) && model.SessionUser(token.Name) == user {
 			userSessions++
 		}
 	}
 	userExcess := userSessions - maxSessionsPerUser
-	totalExcess := len(tokens) + tokenHeadroom - saltpeter.MaxTokens
+	totalExcess := len(tokens) + tokenHeadroom - model.MaxTokens
 
 	revoked := 0
 	for i := range tokens {
@@ -67,7 +67,7 @@ func (c *apiCall) evictTokens(user string) error {
 
 		// There are three reasons to revoke a token. None of them applies to a valid token that an admin created.
 		expiredSession := isSession && expired
-		overUserLimit := userExcess > 0 && isSession && !expired && saltpeter.SessionUser(token.Name) == user
+		overUserLimit := userExcess > 0 && isSession && !expired && model.SessionUser(token.Name) == user
 		overTotalLimit := totalExcess > 0 && (isSession || expired)
 		if !expiredSession && !overUserLimit && !overTotalLimit {
 			continue
@@ -90,11 +90,11 @@ func (c *apiCall) evictTokens(user string) error {
 
 // tokensInEvictionOrder returns the tokens that have not been revoked. The expired ones come first, and then the valid
 // ones. Each part is sorted oldest first.
-func tokensInEvictionOrder(view summary.View, nowMillis int64) []saltpeter.Token {
-	tokens := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool {
+func tokensInEvictionOrder(view summary.View, nowMillis int64) []model.Token {
+	tokens := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token model.Token) bool {
 		return token.RevokedMillis != 0
 	})
-	slices.SortStableFunc(tokens, func(a, b saltpeter.Token) int {
+	slices.SortStableFunc(tokens, func(a, b model.Token) int {
 		aExpired, bExpired := !a.ValidAt(nowMillis), !b.ValidAt(nowMillis)
 		switch {
 		case aExpired && !bExpired:
@@ -112,13 +112,13 @@ func tokensInEvictionOrder(view summary.View, nowMillis int64) []saltpeter.Token
 // token that the user pasted in to sign in is not revoked, because it may be in use elsewhere.
 func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
 	setTokenCookie(w, r, "", expireNow)
-	var keepNone saltpeter.Digest
+	var keepNone model.Digest
 	return s.newCall(w, r, OriginNetwork).revokeCookieSession(keepNone)
 }
 
 // revokeCookieSession revokes the token in the browser's cookie, but only if the token came from single sign-on. A
 // token whose hash equals keepHash is never revoked.
-func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
+func (c *apiCall) revokeCookieSession(keepHash model.Digest) error {
 	hash, present, err := c.requestTokenHash()
 	if err != nil || !present || !c.fromCookie || hash == keepHash {
 		return nil //nolint:nilerr // there is nothing to end
@@ -153,8 +153,8 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	return nil
 }
 
-func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable,
+func sessionNotRevokedError(token *model.Token, cause error) error {
+	return model.Errorf(model.CodeUnavailable,
 		"this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
 		formatUnixMillis(token.ExpiresMillis), cause).
 		WithHint("once the cluster has a leader, an admin can end it: %s",
@@ -163,7 +163,7 @@ func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
 
 // revokePreviousSession revokes the browser's old session when a new one replaces it. newHash is the hash of the new
 // session's token. Errors are only logged, since the old session expires eventually.
-func (c *apiCall) revokePreviousSession(newHash saltpeter.Digest) {
+func (c *apiCall) revokePreviousSession(newHash model.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
 		c.log.Warn("the browser's previous session could not be revoked",
 			"request", c.actor.Request, "err", err)

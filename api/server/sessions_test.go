@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // activeTokenNames returns the names of the tokens that are not revoked.
@@ -60,8 +60,8 @@ func TestSignOutRevokesSession(t *testing.T) {
 	}
 	signOut(cookies) // as from a second browser tab
 	secret := "sp_" + strings.Repeat("c", 48)
-	token := saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(secret))}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "unix socket"}, token); err != nil {
+	token := model.Token{Name: "ci", Role: model.RoleViewer, Hash: model.DigestOf([]byte(secret))}
+	if _, err := n.PutToken(t.Context(), model.Actor{Origin: "unix socket"}, token); err != nil {
 		t.Fatal(err)
 	}
 	signOut([]*http.Cookie{{Name: "saltpeter", Value: secret, Path: "/"}})
@@ -84,10 +84,10 @@ func TestOldSessionsAreEvicted(t *testing.T) {
 	site, n := startProvider(t)
 	put := func(name, origin string) {
 		t.Helper()
-		token := saltpeter.Token{
-			Name: name, Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(name)), ExpiresMillis: 1 << 50,
+		token := model.Token{
+			Name: name, Role: model.RoleViewer, Hash: model.DigestOf([]byte(name)), ExpiresMillis: 1 << 50,
 		}
-		if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: origin}, token); err != nil {
+		if _, err := n.PutToken(t.Context(), model.Actor{Origin: origin}, token); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -118,13 +118,13 @@ func TestOldSessionsAreEvicted(t *testing.T) {
 	if resp.StatusCode != http.StatusCreated {
 		t.Errorf("create an admin token: status = %s, want 201", resp.Status)
 	}
-	if all, adminMade, _ := count(); all > saltpeter.MaxTokens || adminMade != 500 {
+	if all, adminMade, _ := count(); all > model.MaxTokens || adminMade != 500 {
 		t.Errorf("got %d tokens, %d admin-made, want at most MaxTokens and 500", all, adminMade)
 	}
 	for range 3 {
 		signIn(t, newBrowser(t), site, "test-user2")
 	}
-	if all, adminMade, own := count(); all > saltpeter.MaxTokens || adminMade != 500 || own != 20 {
+	if all, adminMade, own := count(); all > model.MaxTokens || adminMade != 500 || own != 20 {
 		t.Errorf("got %d tokens, %d admin-made, %d of the user, want at most MaxTokens, 500, 20", all, adminMade, own)
 	}
 }
@@ -178,7 +178,7 @@ func TestSignInGroupClaimFormats(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			site, n := startProviderWithClaims(t, test.sent)
-			n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.GroupsClaim = test.claim })
+			n.Configure(func(settings *model.Settings) { settings.OIDC.GroupsClaim = test.claim })
 			browser := newBrowser(t)
 			_, text := signIn(t, browser, site, "test-user2")
 			if identity, _ := whoami(t, browser, site); identity.Role != test.want &&
@@ -193,7 +193,7 @@ func TestSignInGroupClaimFormats(t *testing.T) {
 // the host name.
 func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 	site, n := startProvider(t)
-	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = site + "/" })
+	n.Configure(func(settings *model.Settings) { settings.OIDC.URL = site + "/" })
 	other := strings.Replace(site, "127.0.0.1", "localhost", 1)
 	if resp, text := signIn(t, newBrowser(t), other, "test-user2"); resp.Request.URL.String() != site+"/ui/jobs?q=db" {
 		t.Errorf("redirected to %s, want the requested page on the configured host: %s", resp.Request.URL, text)
@@ -209,7 +209,7 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 		{strings.Replace(other, "http:", "https:", 1), "/ui/oidc", false},
 		{"http://localhost", "/ui/oidc", false}, // cookies apply to all ports
 	} {
-		n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = test.url })
+		n.Configure(func(settings *model.Settings) { settings.OIDC.URL = test.url })
 		resp, err := browser.Get(other + test.path)
 		if err != nil {
 			t.Fatal(err)
@@ -220,13 +220,13 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 			t.Errorf("with url %s, %s: unexpected status or redirect to %s", test.url, test.path, to)
 		}
 	}
-	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = "https://sp.example" })
+	n.Configure(func(settings *model.Settings) { settings.OIDC.URL = "https://sp.example" })
 	resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", "")
 	if !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
 		t.Errorf("socket: redirected to %s, want the configured URL as redirect_uri", resp.Header.Get("Location"))
 	}
 
-	n.Configure(func(settings *saltpeter.Settings) {
+	n.Configure(func(settings *model.Settings) {
 		settings.OIDC.URL = ""
 		settings.PublicURL = "https://lb.example"
 	})

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A skip records that a job did not start when it was due, for example because of maintenance. One skip covers
@@ -30,7 +30,7 @@ func (c *apiCall) listAllSkippedStarts() error {
 				query.collect(found, view, job, jobGroup)
 			}
 		}
-		view.Jobs("", func(job saltpeter.JobStatus) bool {
+		view.Jobs("", func(job model.JobStatus) bool {
 			if job.Skipped > 0 {
 				addJob(job.Job.Name, job.Job.Group)
 			}
@@ -100,13 +100,13 @@ func (q skipQuery) collect(found map[string]api.JobSkip, view summary.View, job,
 }
 
 // matches reports whether skip overlaps the query's period and has one of its reasons.
-func (q skipQuery) matches(skip *saltpeter.Skip) bool {
+func (q skipQuery) matches(skip *model.Skip) bool {
 	overlapsPeriod := skip.Last >= q.since.Unix() && skip.First < q.until.Unix()
 	return overlapsPeriod && (q.reasons == nil || slices.Contains(q.reasons, skip.Reason.String()))
 }
 
 // skipSortKey returns a key that identifies a skip and sorts the newest skips first.
-func skipSortKey(job string, skip *saltpeter.Skip) string {
+func skipSortKey(job string, skip *model.Skip) string {
 	// Keys are compared as text. Counting back from a distant time gives newer skips smaller numbers of equal length.
 	const farFutureSeconds = 1 << 54
 	reversedTime := farFutureSeconds - skip.Last
@@ -152,7 +152,7 @@ func (c *apiCall) listJobSkippedStarts() error {
 // skipReasonNames returns the names of all reasons for skipping a run.
 func skipReasonNames() (names []string) {
 	// Reasons are numbered from 1. For a number past the last reason, String returns "reason N".
-	for r := saltpeter.SkipReason(1); !strings.HasPrefix(r.String(), "reason "); r++ {
+	for r := model.SkipReason(1); !strings.HasPrefix(r.String(), "reason "); r++ {
 		names = append(names, r.String())
 	}
 	return names

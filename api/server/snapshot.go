@@ -7,18 +7,18 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Backups lets the API save and restore the replicated state. Its methods return a *saltpeter.Error for any error that
+// Backups lets the API save and restore the replicated state. Its methods return a *model.Error for any error that
 // may be shown to users.
 type Backups interface {
-	// Save writes a backup to w, in the format of package internal/backup. If it fails partway, the backup lacks its
-	// ending, so it can't be mistaken for a complete one. If it fails before starting, it writes nothing.
+	// Save writes a backup to w, in the format of package internal/storage/backup. If it fails partway, the backup
+	// lacks its ending, so it can't be mistaken for a complete one. If it fails before starting, it writes nothing.
 	Save(ctx context.Context, w io.Writer, o api.SaveOptions) error
 	// Restore reads a complete backup from r, verifies it, and replaces the replicated state with it on all nodes.
-	Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, o api.RestoreOptions) (api.Restored, error)
+	Restore(ctx context.Context, by model.Actor, r io.Reader, o api.RestoreOptions) (api.Restored, error)
 }
 
 // saveSnapshot streams a backup to the client.
@@ -77,7 +77,7 @@ func (c *apiCall) restoreSnapshot() error {
 	if contentType := c.r.Header.Get("Content-Type"); contentType != "application/octet-stream" {
 		return &httpError{
 			status: http.StatusUnsupportedMediaType,
-			err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
+			err: model.Errorf(model.CodeInvalid, "content type %q is not supported", contentType).
 				WithHint("send a backup with the header Content-Type: application/octet-stream"),
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/accounts"
+	"github.com/syscollective/saltpeter/internal/sys/accounts"
 )
 
 // userNameTimeout limits how long a directory service may delay a connection's first request.

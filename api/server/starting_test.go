@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // While the node is starting, health checks fail, API errors are retryable, and pages reload.
 func TestStartingServerIsUnavailable(t *testing.T) {
-	reason := func() error { return saltpeter.Errorf(saltpeter.CodeUnavailable, "it has read 7%%") }
+	reason := func() error { return model.Errorf(model.CodeUnavailable, "it has read 7%%") }
 	h := server.NewStartupPlaceholder(reason, server.Config{}).Handler(server.OriginNetwork)
 	for _, test := range []struct {
 		request, body string

@@ -4,17 +4,17 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestStatusIgnoresPauseOfRemovedJob(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("kept", nil)
 	for _, job := range []string{"kept", "removed"} {
-		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: job, Pause: true, FromMillis: 1})
+		n.AddWindow(model.Window{Scope: model.ScopeJob, Name: job, Pause: true, FromMillis: 1})
 	}
 	resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/api/v1/status", "")
 	var status api.Status

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // streamWriteTimeout is how long a client may take to read one chunk of a stream.
@@ -16,11 +16,11 @@ const streamWriteTimeout = 30 * time.Second
 // streams, and removes the connection's deadlines. The caller must call release when the stream ends.
 func (c *apiCall) beginStream() (release func(), err error) {
 	limiter := c.srv.readerStreams
-	if c.caller.role == saltpeter.RoleAdmin {
+	if c.caller.role == model.RoleAdmin {
 		limiter = c.srv.adminStreams
 	}
 	if !limiter.tryAcquire(c.caller.limitKey) {
-		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "too many open streams, on this node or with this token").
+		return nil, model.Errorf(model.CodeTooMany, "too many open streams, on this node or with this token").
 			WithHint("try another node, or follow fewer machines")
 	}
 

@@ -17,11 +17,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // mustGet sends a GET request to a real server. Each header has the form "Name: value".
@@ -68,7 +68,7 @@ func TestFollowOutput(t *testing.T) {
 		got = append(got, buf...)
 	}
 	n.AppendOutput(run.Num, 0, []byte("end"))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	rest, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func TestFollowOutputWithLimit(t *testing.T) {
 	if got := final("&limit=100"); got != "false" {
 		t.Errorf("all output so far of a running command: final = %s, want false", got)
 	}
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	for query, want := range map[string]string{
 		"&limit=20":           "false",
 		"&offset=70&limit=20": "false",
@@ -156,10 +156,10 @@ func TestStreamLimit(t *testing.T) {
 	defer srv.Close()
 	url := srv.URL + "/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true"
 	first := mustGet(t, url)
-	if p := mustReadProblem(t, mustGet(t, url)); p.Code != saltpeter.CodeTooMany {
+	if p := mustReadProblem(t, mustGet(t, url)); p.Code != model.CodeTooMany {
 		t.Errorf("second stream: problem = %+v, want CodeTooMany", p)
 	}
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	if _, err := io.ReadAll(first.Body); err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestLongPollRun(t *testing.T) {
 // On the unix socket, the caller is identified without a token, and a stream ends when the server stops.
 func TestServeUnixSocket(t *testing.T) {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	path := filepath.Join(t.TempDir(), "admin.sock")
@@ -290,7 +290,7 @@ func TestAccessWithoutToken(t *testing.T) {
 	}
 	for _, test := range tests {
 		n := apitest.New()
-		n.Configure(func(s *saltpeter.Settings) { s.Auth, s.APIRead = test.auth, test.apiRead })
+		n.Configure(func(s *model.Settings) { s.Auth, s.APIRead = test.auth, test.apiRead })
 		s, err := server.New(server.Config{Node: n, Metrics: metrics, Socket: "/tmp/x.sock"})
 		if err != nil {
 			t.Fatal(err)
@@ -306,7 +306,7 @@ func TestAccessWithoutToken(t *testing.T) {
 		if resp.StatusCode != 401 {
 			continue
 		}
-		if p := mustReadProblem(t, resp); p.Code != saltpeter.CodeUnauthenticated ||
+		if p := mustReadProblem(t, resp); p.Code != model.CodeUnauthenticated ||
 			!strings.Contains(p.Hint, "unix:///tmp/x.sock") {
 			t.Errorf("%+v: problem = %+v, want CodeUnauthenticated with a socket hint", test, p)
 		}
@@ -322,7 +322,7 @@ func TestAccessBeforeConfiguration(t *testing.T) {
 	n.ClearConfig()
 	s := newServer(t, n)
 	p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", ""))
-	if p.Code != saltpeter.CodeUnavailable || !p.Retryable {
+	if p.Code != model.CodeUnavailable || !p.Retryable {
 		t.Errorf("network: problem = %+v, want a retryable CodeUnavailable", p)
 	}
 	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/jobs", ""); resp.StatusCode != 200 {

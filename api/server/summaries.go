@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Helpers such as timeParam and parsePagination return no error. They record it in the apiCall, and the respond methods
@@ -94,7 +94,7 @@ func (c *apiCall) previewMaintenanceImpact() error {
 		return err
 	}
 	until := c.timeParam("until", time.Time{})
-	template := saltpeter.Window{Scope: scope}
+	template := model.Window{Scope: scope}
 	if !until.IsZero() { // otherwise the window is open-ended
 		template.UntilMillis = until.UnixMilli()
 	}

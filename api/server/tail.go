@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxTailLines limits how many lines a client may request from the end of the output, with the "tail" parameter.
@@ -26,7 +26,7 @@ func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
 		return offset, nil
 	}
 	if _, hasOffset := c.params["offset"]; hasOffset {
-		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").
+		return 0, model.Errorf(model.CodeInvalid, "tail and offset can't be combined").
 			WithHint("leave out one of them")
 	}
 	err := c.computeInTurn(func() (err error) {

@@ -4,16 +4,16 @@ import (
 	"context"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxDiagnosedMachines limits the number of machines that one request to POST /api/v1/doctor may name.
 const maxDiagnosedMachines = 100
 
 // Machines lets the API find the machines that a target expression matches, and check whether they are reachable. Its
-// methods return a *saltpeter.Error for any error that may be shown to users.
+// methods return a *model.Error for any error that may be shown to users.
 type Machines interface {
 	// Masters lists the Salt masters, if this node starts commands through Salt. It waits for at most one second.
 	Masters(ctx context.Context) []api.SaltMaster
@@ -21,7 +21,7 @@ type Machines interface {
 	// "glob" or "list". If ping is set, Match also pings the machines.
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 	// MatchJob is like Match, but returns the machines that a run of the job would have.
-	MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error)
+	MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error)
 	// Diagnose checks whether this node can reach machines. It runs the general checks as well as checks of the named
 	// machines.
 	Diagnose(ctx context.Context, machines []string) (api.Health, error)

@@ -22,11 +22,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
@@ -298,7 +298,7 @@ func TestExpiredCertificate(t *testing.T) {
 	}
 	defer c.Close()
 	_, err = c.Status(t.Context())
-	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Hint, "renew the files") {
+	if e, ok := errors.AsType[*model.Error](err); !ok || !strings.Contains(e.Hint, "renew the files") {
 		t.Errorf("error = %+v, want a hint to renew the files", err)
 	}
 	if status := s.Certificate(); status.Level != "fail" || status.Until == 0 {

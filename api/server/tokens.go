@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxTokenLifetime limits how far in the future the expiry time of a new token may be.
 const maxTokenLifetime = 10 * 365 * 24 * time.Hour
 
-func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
+func toAPIToken(t *model.Token, now time.Time) api.Token {
 	out := api.Token{
 		Name:    t.Name,
 		Role:    t.RoleSpec(),
@@ -37,7 +37,7 @@ func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
 func (c *apiCall) whoami() error {
 	return c.respond(http.StatusOK, api.Whoami{
 		Name: c.actor.Name,
-		Role: saltpeter.FormatRoleSpec(c.caller.role, c.caller.groups),
+		Role: model.FormatRoleSpec(c.caller.role, c.caller.groups),
 		How:  c.caller.authMethod,
 		From: c.actor.Origin,
 	})
@@ -63,12 +63,12 @@ func (c *apiCall) listTokens() error {
 // createToken creates an API token. The response holds the only copy of its secret, because the cluster stores just the
 // hash.
 func (c *apiCall) createToken(body api.TokenBody) error {
-	if err := saltpeter.CheckTokenName(body.Name); err != nil {
+	if err := model.CheckTokenName(body.Name); err != nil {
 		return invalidFieldError("name", err.Error(), "")
 	}
-	token := saltpeter.Token{Name: body.Name}
+	token := model.Token{Name: body.Name}
 	var err error
-	if token.Role, token.Groups, err = saltpeter.ParseRoleSpec(body.Role); err != nil {
+	if token.Role, token.Groups, err = model.ParseRoleSpec(body.Role); err != nil {
 		return invalidFieldError("role", err.Error(),
 			"such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}
@@ -87,7 +87,7 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 	}
 
 	secret := api.NewSecret()
-	token.Hash = saltpeter.DigestOf([]byte(secret))
+	token.Hash = model.DigestOf([]byte(secret))
 	created, err := c.node.PutToken(c.ctx(), c.actor, token)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (c *apiCall) revokeToken() error {
 }
 
 // findTokenByName returns the token with the given name. It ignores revoked tokens.
-func findTokenByName(view summary.View, name string) (saltpeter.Token, error) {
+func findTokenByName(view summary.View, name string) (model.Token, error) {
 	var otherNames []string
 	for _, token := range view.Tokens() {
 		if token.RevokedMillis != 0 {
@@ -139,6 +139,6 @@ func findTokenByName(view summary.View, name string) (saltpeter.Token, error) {
 		otherNames = append(otherNames, token.Name)
 	}
 	slices.Sort(otherNames)
-	return saltpeter.Token{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no token %q", name).
+	return model.Token{}, model.Errorf(model.CodeNotFound, "there is no token %q", name).
 		WithHint("tokens: %s", joinNamesForHint(otherNames))
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestExecLimitsMachineList(t *testing.T) {
@@ -59,7 +59,7 @@ func TestVariableSizes(t *testing.T) {
 		"env of a command": {"env", values{"ROWS": zeros(longest + 1)}, "env ROWS is too long"},
 	} {
 		n := apitest.New()
-		n.AddJob("load", func(s *saltpeter.JobStatus) {
+		n.AddJob("load", func(s *model.JobStatus) {
 			s.Job.Parameters, s.Job.Env = values{"ROWS": `\d*`, "MORE": `\d*`}, values{"MORE": ""}
 		})
 		path, body := "/api/v1/jobs/load/runs", map[string]any{test.field: test.values}
@@ -85,7 +85,7 @@ func TestVariableSizes(t *testing.T) {
 
 func TestStartRefusesValueThatBecomesAnOption(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("preview", func(s *saltpeter.JobStatus) {
+	n.AddJob("preview", func(s *model.JobStatus) {
 		s.Job.Function = `state.apply "$STATE" test=True`
 		s.Job.Parameters = map[string]string{"STATE": `\S+`}
 	})
@@ -138,15 +138,15 @@ func TestStartThatNeedsParametersOfDeletedParentIsRefused(t *testing.T) {
 // newNodeWithParents returns a node with the runs load_100 and other_100, whose parameter A is their job's name.
 func newNodeWithParents() *apitest.Node {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
 	n.AddJob("plain", nil)
 	for job, group := range map[string]string{"load": "main", "other": "db"} {
-		n.AddJob(job, func(j *saltpeter.JobStatus) {
+		n.AddJob(job, func(j *model.JobStatus) {
 			j.Job.Group = group
 			j.Job.Parameters = map[string]string{"A": ".*"}
 			j.Job.Env = map[string]string{"A": "default"}
 		})
-		n.UpdateRun(n.AddRun(job, time.Unix(100, 0), "m1").Num, func(r *saltpeter.Run) {
+		n.UpdateRun(n.AddRun(job, time.Unix(100, 0), "m1").Num, func(r *model.Run) {
 			r.Group = group
 			r.Parameters = map[string]string{"A": job}
 		})

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // This file implements long polling: with the "wait" parameter, a read blocks until there is something new for the

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // TestLongPollLists waits for changes of every list. It uses synctest, so the durations are exact.
@@ -79,7 +79,7 @@ func TestLongPollReturnsOnChange(t *testing.T) {
 		tag := doRequest(h, "GET", "/api/v1/maintenance", "").Header.Get("Etag")
 		start := time.Now()
 		time.AfterFunc(3*time.Second, func() {
-			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: n.Now().UnixMilli()})
+			n.AddWindow(model.Window{Scope: model.ScopeAll, FromMillis: n.Now().UnixMilli()})
 		})
 		resp := doRequest(h, "GET", "/api/v1/maintenance?wait=1m", "", "If-None-Match: "+tag)
 		if elapsed := time.Since(start); resp.StatusCode != http.StatusOK || elapsed < 3*time.Second ||

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file builds the activity log: the list of what users did, such as starting a run or pausing a job.
@@ -140,12 +140,12 @@ func (c *userActionCollector) buildPage() (items []api.Action, nextBefore api.Ti
 // walkRuns calls yield for each run that matches both the query and the collector's own filters, newest first. It stops
 // when yield returns false, or after activityReadTimeout. If any runs remain unread, it updates c.completeFrom to
 // record how far back it got.
-func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
+func (c *userActionCollector) walkRuns(q RunQuery, yield func(*model.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
 	deadline := time.Now().Add(activityReadTimeout)
-	visit := func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) }
+	visit := func(r *model.Run, _ *model.Target) bool { return yield(r) }
 	unreadBelowNum := q.walkWithDeadline(c.view, fromNewestRun, deadline, visit)
 	if unreadBelowNum == 0 {
 		return // all runs were read
@@ -153,7 +153,7 @@ func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bo
 
 	// The page may only include times after the newest unread run was created (claimed). But it must cover at least one
 	// millisecond, or paging would never advance.
-	newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, unreadBelowNum)
+	newestUnread := newestRunBeforeNumber(c.view, model.RunFilter{}, unreadBelowNum)
 	oldestOnPage := min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1)
 	c.completeFrom = max(c.completeFrom, oldestOnPage)
 }
@@ -162,8 +162,8 @@ func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bo
 func (c *userActionCollector) addStartActions() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
-	query := RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}
-	c.walkRuns(query, func(r *saltpeter.Run) bool {
+	query := RunQuery{Causes: []string{model.CauseManual, model.CauseRerun, model.CauseExec}}
+	c.walkRuns(query, func(r *model.Run) bool {
 		// Stop at a full page, but not between two runs of the same millisecond.
 		pageIsFull := len(c.actions)-initialCount >= c.Limit
 		if pageIsFull && r.ClaimedMillis < lastClaimed {
@@ -174,9 +174,9 @@ func (c *userActionCollector) addStartActions() {
 		action := c.newActionOnRun(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
 		action.Note = r.Note
 		switch r.Cause {
-		case saltpeter.CauseExec:
+		case model.CauseExec:
 			action.Verb = "ran"
-		case saltpeter.CauseRerun:
+		case model.CauseRerun:
 			action.Verb = "reran"
 		}
 		if r.PlannedMillis != 0 {
@@ -191,20 +191,20 @@ func (c *userActionCollector) addStartActions() {
 // addKillActions adds an action for each run that a user killed.
 func (c *userActionCollector) addKillActions() {
 	// Don't stop at a full page. Runs are read in order of their start, and an old run may have been killed just now.
-	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
+	c.walkRuns(RunQuery{base: model.RunFilter{Killed: true}}, func(r *model.Run) bool {
 		verb := "killed"
 		if wasKilledAfterEnd(r) {
 			verb = "canceled further attempts of"
 		}
 		// A replaced run was killed by the job's next run, not by a user.
-		if r.EndReason != saltpeter.ReasonReplaced {
+		if r.EndReason != model.ReasonReplaced {
 			c.add(c.newActionOnRun(r, api.ActionKill, verb, r.KilledBy, r.KilledMillis), r.Group)
 		}
 		return true
 	})
 }
 
-func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
+func (c *userActionCollector) newActionOnRun(r *model.Run, kind, verb, person string, millis int64) api.Action {
 	return api.Action{
 		Time:    api.Time(millis),
 		Kind:    kind,
@@ -220,9 +220,9 @@ func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, perso
 
 // addMaintenanceActions records a user action for each maintenance window or pause that a user set or ended. The list
 // of events is complete only from the time eventsFrom onward, which is in Unix milliseconds.
-func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
+func (c *userActionCollector) addMaintenanceActions(events []model.Event, eventsFrom int64) {
 	type windowKey struct {
-		scope     saltpeter.Scope
+		scope     model.Scope
 		name      string
 		pause     bool
 		setMillis int64
@@ -231,7 +231,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 	// The state has only the latest version of a window, so an event that holds the first one is better.
 	inEvent := map[windowKey]bool{}
 	for i := range events {
-		if w := events[i].Window; w != nil && events[i].Type == saltpeter.EventWindowSet {
+		if w := events[i].Window; w != nil && events[i].Type == model.EventWindowSet {
 			inEvent[windowKey{w.Scope, w.Name, w.Pause, events[i].Millis}] = true
 		}
 	}
@@ -261,7 +261,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 		if !ok {
 			continue
 		}
-		if e.Type != saltpeter.EventWindowSet {
+		if e.Type != model.EventWindowSet {
 			c.addWindowEnded(&w, e.Millis)
 		} else if !addedFromState[windowKey{w.Scope, w.Name, w.Pause, e.Millis}] {
 			c.addWindowSet(&w, e.Millis)
@@ -270,7 +270,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 }
 
 // addWindowSet records that a user set a maintenance window or paused a job.
-func (c *userActionCollector) addWindowSet(w *saltpeter.Window, millis int64) {
+func (c *userActionCollector) addWindowSet(w *model.Window, millis int64) {
 	action := api.Action{
 		Time:  api.Time(millis),
 		Verb:  "set maintenance for",
@@ -284,7 +284,7 @@ func (c *userActionCollector) addWindowSet(w *saltpeter.Window, millis int64) {
 }
 
 // addWindowEnded records that a user ended a maintenance window or resumed a job.
-func (c *userActionCollector) addWindowEnded(w *saltpeter.Window, millis int64) {
+func (c *userActionCollector) addWindowEnded(w *model.Window, millis int64) {
 	action := api.Action{Time: api.Time(millis), Verb: "ended maintenance of"}
 	if w.Pause {
 		action.Verb = "resumed"
@@ -297,7 +297,7 @@ func (c *userActionCollector) addWindowEnded(w *saltpeter.Window, millis int64) 
 
 // addWindowAction records a user's action on a maintenance window or pause. It fills in the action's Person, Kind and
 // Subject fields from the window.
-func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Window) {
+func (c *userActionCollector) addWindowAction(action api.Action, w *model.Window) {
 	action.Person = w.Actor
 	action.Kind = api.ActionMaintenance
 	action.Subject = w.Scope.String() + " " + w.Name
@@ -308,15 +308,15 @@ func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Wi
 
 	group := noJobGroup
 	switch w.Scope {
-	case saltpeter.ScopeAll:
+	case model.ScopeAll:
 		action.Subject = "all jobs"
-	case saltpeter.ScopeJob:
+	case model.ScopeJob:
 		if j, ok := c.view.Job(w.Name); ok {
 			action.Job = w.Name
 			group = j.Job.Group
 		}
-	case saltpeter.ScopeGroup:
-		if !saltpeter.IsPattern(w.Name) {
+	case model.ScopeGroup:
+		if !model.IsPattern(w.Name) {
 			group = w.Name
 		}
 	}
@@ -325,16 +325,16 @@ func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Wi
 
 // addKnownFailureActions adds an action for each event in which a user marked a job's failure as known, or removed that
 // mark.
-func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
+func (c *userActionCollector) addKnownFailureActions(events []model.Event) {
 	for _, e := range events {
 		action := api.Action{
 			Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job,
 		}
 		switch {
-		case e.Type == saltpeter.EventKnownFailureSet:
+		case e.Type == model.EventKnownFailureSet:
 			action.Verb = "noted a known failure of"
 			action.Note = e.Text
-		case e.Type == saltpeter.EventKnownFailureCleared && e.Actor != "": // without an actor, it ended by itself
+		case e.Type == model.EventKnownFailureCleared && e.Actor != "": // without an actor, it ended by itself
 			action.Verb = "cleared the known failure of"
 		default:
 			continue
@@ -344,20 +344,20 @@ func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 }
 
 // addPlannedStartActions collects the events in which a start is planned, canceled or skipped.
-func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
+func (c *userActionCollector) addPlannedStartActions(events []model.Event) {
 	for _, e := range events {
 		action := api.Action{Time: api.Time(e.Millis), Subject: e.Job, Job: e.Job}
 		switch {
-		case e.Type == saltpeter.EventStartPlanned:
+		case e.Type == model.EventStartPlanned:
 			action.Kind = api.ActionStart
 			action.Person = e.Actor
 			action.Verb = "planned a start of"
 			action.Note = e.Text
-		case e.Type == saltpeter.EventStartDropped && e.CanceledBy() != "":
+		case e.Type == model.EventStartDropped && e.CanceledBy() != "":
 			action.Kind = api.ActionKill
 			action.Person = e.CanceledBy()
 			action.Verb = "canceled a planned start of"
-		case e.Type == saltpeter.EventStartDropped && e.State == saltpeter.StartSkipped:
+		case e.Type == model.EventStartDropped && e.State == model.StartSkipped:
 			action.Kind = api.ActionStart
 			action.Person = e.Actor
 			action.Verb = "had planned a skipped start of"
@@ -373,9 +373,9 @@ func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 }
 
 // addMachineKillActions adds an action for each event in which a user killed a run on some of its machines.
-func (c *userActionCollector) addMachineKillActions(events []saltpeter.Event) {
+func (c *userActionCollector) addMachineKillActions(events []model.Event) {
 	for _, e := range events {
-		if e.Type != saltpeter.EventMachineKilled {
+		if e.Type != model.EventMachineKilled {
 			continue
 		}
 		// Released events list the machines only in their text.

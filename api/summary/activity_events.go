@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -34,7 +34,7 @@ type userActionEventCache struct {
 type userActionEventChunk struct {
 	unreadSeq   uint64 // sequence number after the last loaded event, or 0 if none is loaded
 	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
-	events      []saltpeter.Event
+	events      []model.Event
 }
 
 // read returns the events that describe user actions. It may leave out older events, for example if the deadline
@@ -44,7 +44,7 @@ type userActionEventChunk struct {
 // from that time on.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
-) (events []saltpeter.Event, completeFrom int64, err error) {
+) (events []model.Event, completeFrom int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -98,7 +98,7 @@ func (c *userActionEventChunk) load(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
 	}
-	return feed.Events(begin, func(e saltpeter.Event) bool {
+	return feed.Events(begin, func(e model.Event) bool {
 		if e.Seq >= end {
 			return false
 		}
@@ -107,9 +107,9 @@ func (c *userActionEventChunk) load(feed Feed, begin, end uint64) error {
 			c.firstMillis = e.Millis
 		}
 		switch e.Type {
-		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownFailureSet,
-			saltpeter.EventKnownFailureCleared, saltpeter.EventStartPlanned, saltpeter.EventStartDropped,
-			saltpeter.EventMachineKilled:
+		case model.EventWindowSet, model.EventWindowLifted, model.EventKnownFailureSet,
+			model.EventKnownFailureCleared, model.EventStartPlanned, model.EventStartDropped,
+			model.EventMachineKilled:
 			c.events = append(c.events, e)
 		}
 		return true

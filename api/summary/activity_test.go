@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeLongFeed is a change feed in which every thousandth event sets a maintenance window. It counts the events that
@@ -17,12 +17,12 @@ type fakeLongFeed struct {
 
 func (f *fakeLongFeed) Bounds() (first, next uint64) { return 1, f.next }
 
-func (f *fakeLongFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (f *fakeLongFeed) Events(from uint64, yield func(model.Event) bool) error {
 	for seq := from; seq < f.next; seq++ {
-		e := saltpeter.Event{Seq: seq, Millis: int64(seq)}
+		e := model.Event{Seq: seq, Millis: int64(seq)}
 		f.eventsRead++
 		if seq%1000 == 0 {
-			e.Type = saltpeter.EventWindowSet
+			e.Type = model.EventWindowSet
 		}
 		if !yield(e) {
 			break

@@ -3,13 +3,13 @@ package summary
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // retryChainOf returns all stored attempts of a run: the first run and its retries, oldest first. It returns nil if
 // there was no retry.
-func (s *Summarizer) retryChainOf(r *saltpeter.Run) []*saltpeter.Run {
+func (s *Summarizer) retryChainOf(r *model.Run) []*model.Run {
 	if r.Attempt == nil {
 		return nil
 	}
@@ -19,7 +19,7 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) []*saltpeter.Run {
 	}
 
 	oldest := r
-	for oldest.Cause == saltpeter.CauseRetry {
+	for oldest.Cause == model.CauseRetry {
 		parent, ok := s.View.RunByID(oldest.Parent)
 		if !ok {
 			break // the earlier attempts have been deleted
@@ -30,8 +30,8 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) []*saltpeter.Run {
 }
 
 // runAndLaterAttempts returns r, followed by the retries that came after it.
-func runAndLaterAttempts(v View, r *saltpeter.Run) []*saltpeter.Run {
-	attempts := []*saltpeter.Run{r}
+func runAndLaterAttempts(v View, r *model.Run) []*model.Run {
+	attempts := []*model.Run{r}
 	for r.Attempt != nil {
 		retry, ok := v.RunByID(r.Attempt.Next)
 		if !ok {
@@ -45,8 +45,8 @@ func runAndLaterAttempts(v View, r *saltpeter.Run) []*saltpeter.Run {
 
 // firstAttemptOf returns the original run of which r is a retry. It returns r itself if r is not a retry, or if the
 // original run has been deleted.
-func firstAttemptOf(v View, r *saltpeter.Run) *saltpeter.Run {
-	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
+func firstAttemptOf(v View, r *model.Run) *model.Run {
+	if r.Cause == model.CauseRetry && r.Attempt != nil {
 		if first, ok := v.RunByID(r.Attempt.First); ok {
 			return first
 		}
@@ -56,14 +56,14 @@ func firstAttemptOf(v View, r *saltpeter.Run) *saltpeter.Run {
 
 // countIgnoredUnreachable returns the number of unreachable machines that did not count as failures in the run. A job
 // can be configured to tolerate such machines.
-func countIgnoredUnreachable(r *saltpeter.Run) int {
+func countIgnoredUnreachable(r *model.Run) int {
 	// r.Ignored also includes the machines of earlier attempts.
-	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
+	return min(r.Ignored, int(r.Counts[model.Unreachable]))
 }
 
 // addRetryChain adds a summary of each attempt to detail, along with the combined result of all attempts. The attempts
 // are the original run and its retries. The usual argument is the job's typical duration.
-func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
+func addRetryChain(detail *api.RunDetail, attempts []*model.Run, usual time.Duration) {
 	for _, r := range attempts {
 		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))
 	}
@@ -76,7 +76,7 @@ func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.
 	notSkipped := counts.Counted() + counts.Unfinished()
 	machines := notSkipped - last.Ignored // Ignored counts the unreachable machines that the job tolerates
 	if machines > 0 {
-		detail.Together = &api.Together{Machines: machines, OK: int(counts[saltpeter.OK])}
+		detail.Together = &api.Together{Machines: machines, OK: int(counts[model.OK])}
 	}
 }
 
@@ -90,7 +90,7 @@ func (s *Summarizer) SuccessfulRetryOf(runID string) string {
 	if len(attempts) == 0 {
 		return ""
 	}
-	if last := attempts[len(attempts)-1]; last.State == saltpeter.RunOK {
+	if last := attempts[len(attempts)-1]; last.State == model.RunOK {
 		return last.ID
 	}
 	return ""

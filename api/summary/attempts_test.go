@@ -4,23 +4,23 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeView is a View with a fixed set of runs and targets.
 type fakeView struct {
 	View
-	runs    map[string]*saltpeter.Run
-	targets []saltpeter.Target
+	runs    map[string]*model.Run
+	targets []model.Target
 }
 
-func (v fakeView) RunByID(id string) (*saltpeter.Run, bool) {
+func (v fakeView) RunByID(id string) (*model.Run, bool) {
 	r, ok := v.runs[id]
 	return r, ok
 }
 
-func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(saltpeter.Target) bool) {
+func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(model.Target) bool) {
 	for _, t := range v.targets {
 		if !yield(t) {
 			return
@@ -28,33 +28,33 @@ func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(saltpeter.Target) boo
 	}
 }
 
-func (v fakeView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
-	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+func (v fakeView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
+	v.TargetsOf(run, 0, func(t model.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
 // Every attempt in a retry chain must list all stored attempts and their combined result.
 func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
-	runs := map[string]*saltpeter.Run{
-		"a": {ID: "a", State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{First: "a", Next: "b"}},
+	runs := map[string]*model.Run{
+		"a": {ID: "a", State: model.RunFailed, Attempt: &model.Attempt{First: "a", Next: "b"}},
 		"b": {
 			ID:      "b",
-			State:   saltpeter.RunFailed,
-			Cause:   saltpeter.CauseRetry,
+			State:   model.RunFailed,
+			Cause:   model.CauseRetry,
 			Parent:  "a",
-			Attempt: &saltpeter.Attempt{Number: 1, First: "a", Next: "c"},
+			Attempt: &model.Attempt{Number: 1, First: "a", Next: "c"},
 		},
 		"c": {
 			ID:      "c",
-			State:   saltpeter.RunRunning,
-			Cause:   saltpeter.CauseRetry,
+			State:   model.RunRunning,
+			Cause:   model.CauseRetry,
 			Parent:  "b",
-			Attempt: &saltpeter.Attempt{Number: 2, First: "a"},
+			Attempt: &model.Attempt{Number: 2, First: "a"},
 		},
-		"d": {ID: "d", State: saltpeter.RunOK},
-		"e": {ID: "e", State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{First: "e", Dropped: "why"}},
+		"d": {ID: "d", State: model.RunOK},
+		"e": {ID: "e", State: model.RunFailed, Attempt: &model.Attempt{First: "e", Dropped: "why"}},
 	}
-	runs["c"].Counts[saltpeter.Started] = 2
-	runs["c"].Attempt.Before[saltpeter.OK] = 10
+	runs["c"].Counts[model.Started] = 2
+	runs["c"].Attempt.Before[model.OK] = 10
 	listAttempts := func(id string) (ids []string, combined *api.Together) {
 		var detail api.RunDetail
 		addRetryChain(&detail, (&Summarizer{View: fakeView{runs: runs}}).retryChainOf(runs[id]), 0)
@@ -83,21 +83,21 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 // The API, the web pages and spctl start --failed-of must all select the same machines.
 func TestFailedOnIncludesKilledMachines(t *testing.T) {
 	v := fakeView{}
-	for _, s := range []saltpeter.TargetState{
-		saltpeter.OK, saltpeter.Failed, saltpeter.Killed, saltpeter.InMaintenance, saltpeter.Lost,
-		saltpeter.Overlapping,
+	for _, s := range []model.TargetState{
+		model.OK, model.Failed, model.Killed, model.InMaintenance, model.Lost,
+		model.Overlapping,
 	} {
-		v.targets = append(v.targets, saltpeter.Target{Machine: s.String(), State: s})
+		v.targets = append(v.targets, model.Target{Machine: s.String(), State: s})
 	}
-	if got := FailedMachinesOfRun(v, &saltpeter.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {
+	if got := FailedMachinesOfRun(v, &model.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {
 		t.Errorf("failed machines = %v, want [failed killed lost]", got)
 	}
 }
 
 func TestRetryCountsExcludeMachinesIgnoredInEarlierAttempts(t *testing.T) {
-	r := &saltpeter.Run{State: saltpeter.RunFailed, Ignored: 1, Attempt: &saltpeter.Attempt{Number: 1}}
-	r.Attempt.Before[saltpeter.Unreachable] = 1
-	r.Counts[saltpeter.Failed] = 1
+	r := &model.Run{State: model.RunFailed, Ignored: 1, Attempt: &model.Attempt{Number: 1}}
+	r.Attempt.Before[model.Unreachable] = 1
+	r.Counts[model.Failed] = 1
 	if counts := RunOf(r).Counts; counts["counted"] != 1 || counts["ignored"] != 0 {
 		t.Errorf("counts = %v, want 1 counted and none ignored", counts)
 	}

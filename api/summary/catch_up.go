@@ -3,9 +3,9 @@ package summary
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A machine that is unreachable at a job's scheduled time misses that run. If the job has the catch_up setting, it
@@ -26,11 +26,11 @@ const (
 // still get one.
 //
 // r must be a scheduled run or one of its retries.
-func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
+func (s *Summarizer) catchUpStatusOfRun(r *model.Run) *api.CatchUpStatus {
 	r = firstAttemptOf(s.View, r)
 	isScheduled := r.Tick != 0 // Tick is the scheduled time
 	// If the run got no machines, its retry may have found unreachable ones.
-	mayHaveMissedMachines := r.Counts[saltpeter.Unreachable] > 0 || r.Counts.Total() == 0
+	mayHaveMissedMachines := r.Counts[model.Unreachable] > 0 || r.Counts.Total() == 0
 	if !isScheduled || !r.State.Final() || !mayHaveMissedMachines {
 		return nil
 	}
@@ -41,13 +41,13 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 		out.Awaited = firstN(machines, maxGroupNames) // a response lists only this many names
 		out.AwaitedCount = len(machines)
 		out.Until = api.Time(deadline)
-	} else if r.Counts[saltpeter.Unreachable] > 0 {
+	} else if r.Counts[model.Unreachable] > 0 {
 		out.EndText = s.View.CatchUpEndText(r, s.Now.UnixMilli())
 	}
 
 	// List the catch-up runs so far. Their parent is r, and their run numbers are higher than r's.
-	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num}
-	s.View.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
+	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, Lowest: r.Num}
+	s.View.FindRuns(filter, func(later *model.Run, _ *model.Target) bool {
 		if later.Parent != r.ID {
 			return true
 		}
@@ -75,7 +75,7 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) *api.CatchUpStatus {
 
 // findAwaitedMachines returns the scheduled run on which the job is catching up, and the machines that it waits for.
 // The run is nil if there are none.
-func (s *Summarizer) findAwaitedMachines(job string) (scheduled *saltpeter.Run, awaited []string) {
+func (s *Summarizer) findAwaitedMachines(job string) (scheduled *model.Run, awaited []string) {
 	j, ok := s.View.Job(job)
 	if !ok || j.Job.CatchUp == 0 {
 		return nil, nil
@@ -84,8 +84,8 @@ func (s *Summarizer) findAwaitedMachines(job string) (scheduled *saltpeter.Run, 
 	// A job catches up on at most one scheduled run: the newest finished one that had machines. Search for that run,
 	// newest first. It is the only one for which AwaitedMachines returns a deadline.
 	checked := 0
-	filter := saltpeter.RunFilter{Job: job, Causes: []string{saltpeter.CauseTick, saltpeter.CauseMisfire}}
-	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	filter := model.RunFilter{Job: job, Causes: []string{model.CauseTick, model.CauseMisfire}}
+	s.View.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
 		machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli())
 		if len(machines) > 0 {
 			scheduled, awaited = r, machines
@@ -97,7 +97,7 @@ func (s *Summarizer) findAwaitedMachines(job string) (scheduled *saltpeter.Run, 
 }
 
 // CheckPlannedRerun returns an error if req plans a rerun for later on a machine that may catch up before then.
-func (s *Summarizer) CheckPlannedRerun(req *saltpeter.StartRequest) error {
+func (s *Summarizer) CheckPlannedRerun(req *model.StartRequest) error {
 	if req.At == 0 || req.Parent == "" {
 		return nil
 	}
@@ -110,23 +110,23 @@ func (s *Summarizer) CheckPlannedRerun(req *saltpeter.StartRequest) error {
 	if !slices.ContainsFunc(awaited, isInRerun) {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict,
+	return model.Errorf(model.CodeConflict,
 		"not planned: the unreachable machines of run %s may catch up first, and would then run twice", scheduled.ID).
 		WithHint("let them catch up, or end the wait first: %s", plain.SpctlCommand("kill", scheduled.ID))
 }
 
 // wasKilledAfterEnd reports whether a user killed the run after all of its commands had ended. A user can do this to
 // cancel follow-up work, such as a retry.
-func wasKilledAfterEnd(r *saltpeter.Run) bool {
+func wasKilledAfterEnd(r *model.Run) bool {
 	killCameAfterEnd := r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis
-	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
+	affectedCommands := r.State == model.RunKilled || r.Counts[model.Killed]+r.Counts[model.Lost] > 0
 	return killCameAfterEnd && !affectedCommands
 }
 
 // CaughtUpMachines returns the machines that were unreachable during run r but ran the job later. The later run must
 // have succeeded or still be in progress. Rerunning r on these machines would execute the command twice.
-func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
-	if r.Counts[saltpeter.Unreachable] == 0 {
+func CaughtUpMachines(v View, r *model.Run) map[string]bool {
+	if r.Counts[model.Unreachable] == 0 {
 		return nil
 	}
 
@@ -138,8 +138,8 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 				covered[machine] = true
 			}
 		}
-		v.Outcomes(later.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-			covered[machine] = covered[machine] || state == saltpeter.OK
+		v.Outcomes(later.Num, func(_ uint32, machine string, state model.TargetState) bool {
+			covered[machine] = covered[machine] || state == model.OK
 			return true
 		})
 	}
@@ -149,8 +149,8 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 
 	// Keep those that were unreachable in r.
 	caughtUp := map[string]bool{}
-	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-		if state == saltpeter.Unreachable && covered[machine] {
+	v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+		if state == model.Unreachable && covered[machine] {
 			caughtUp[machine] = true
 		}
 		return true
@@ -160,17 +160,17 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 
 // catchUpRunsAfter returns the catch-up runs that came after r for the same scheduled time, including their retries.
 // r may be the original run, a catch-up run or a retry.
-func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
+func catchUpRunsAfter(v View, r *model.Run) (runs []*model.Run) {
 	r = firstAttemptOf(v, r)
 
 	// The parent of every catch-up run is the scheduled run that it repeats.
 	scheduledID := r.ID
-	if r.Cause == saltpeter.CauseCatchUp {
+	if r.Cause == model.CauseCatchUp {
 		scheduledID = r.Parent
 	}
 	nextRunNum := r.Num + 1
-	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: nextRunNum}
-	v.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
+	filter := model.RunFilter{Job: r.Job, Causes: []string{model.CauseCatchUp}, Lowest: nextRunNum}
+	v.FindRuns(filter, func(later *model.Run, _ *model.Target) bool {
 		if later.Parent == scheduledID {
 			runs = append(runs, runAndLaterAttempts(v, later)...)
 		}

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A plan is a forecast of the runs in a period. This file finds the conflicts between those runs, which the API calls
@@ -72,7 +72,7 @@ func (f *runForecaster) findResourceConflicts(runs []*predictedRun) (conflicts [
 		if !run.isCheckedForConflicts() {
 			continue
 		}
-		runsByResource[saltpeter.AllJobsResource] = append(runsByResource[saltpeter.AllJobsResource], run)
+		runsByResource[model.AllJobsResource] = append(runsByResource[model.AllJobsResource], run)
 		for _, name := range run.job.Job.Uses {
 			runsByResource[name] = append(runsByResource[name], run)
 		}

@@ -1,8 +1,8 @@
 package summary
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file predicts which runs will use the same machine at the same time. It replays the predicted starts in order,
@@ -85,7 +85,7 @@ func (f *runForecaster) addRunToMachineSets(
 	newSetByOld := map[*concurrentRuns]*concurrentRuns{}
 
 	// Visit each machine of the job's last run.
-	f.summarizer.View.Outcomes(run.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+	f.summarizer.View.Outcomes(run.job.LastEnd.Num, func(_ uint32, machine string, _ model.TargetState) bool {
 		f.comparisons++
 		if !run.running && f.summarizer.isMachineInWindows(windows, machine) {
 			return true // maintenance will keep the run off this machine

@@ -3,12 +3,12 @@ package summary
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // RevisionOf converts a configuration revision to its API form.
-func RevisionOf(r *saltpeter.PastRevision) api.Revision {
+func RevisionOf(r *model.PastRevision) api.Revision {
 	var changes []api.JobChange
 	for i := range r.Changes {
 		changes = append(changes, *jobChangeToAPI(&r.Changes[i]))
@@ -30,7 +30,7 @@ func RevisionOf(r *saltpeter.PastRevision) api.Revision {
 	}
 }
 
-func jobChangeToAPI(c *saltpeter.JobChange) *api.JobChange {
+func jobChangeToAPI(c *model.JobChange) *api.JobChange {
 	if c == nil {
 		return nil
 	}
@@ -40,7 +40,7 @@ func jobChangeToAPI(c *saltpeter.JobChange) *api.JobChange {
 }
 
 // MachineOf converts one machine's state in a run to its API form.
-func MachineOf(t *saltpeter.Target) api.Machine {
+func MachineOf(t *model.Target) api.Machine {
 	m := api.Machine{
 		Machine:        t.Machine,
 		State:          t.State.String(),
@@ -51,7 +51,7 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 		TwoHosts:       t.TwoHosts,
 		Killing:        t.Killing,
 		Rebooting:      rebootingOf(t.Reboot),
-		Rebooted:       t.EndReason == saltpeter.ReasonRebooted,
+		Rebooted:       t.EndReason == model.ReasonRebooted,
 		Launched:       api.Time(t.LaunchedMillis),
 		Granted:        api.Time(t.GrantedMillis),
 		Started:        api.Time(t.StartedMillis),
@@ -73,7 +73,7 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 }
 
 // WindowOf converts a maintenance window or pause to its API form, with its status as of now.
-func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
+func WindowOf(w *model.Window, now time.Time) api.Window {
 	wasCanceled := w.OffMillis != 0
 	isUpcoming := w.Planned && !wasCanceled && w.FromMillis > now.UnixMilli()
 	return api.Window{
@@ -92,7 +92,7 @@ func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 	}
 }
 
-func attemptToAPI(r *saltpeter.Run) *api.Attempt {
+func attemptToAPI(r *model.Run) *api.Attempt {
 	a := r.Attempt
 	if a == nil {
 		return nil
@@ -105,21 +105,21 @@ func attemptToAPI(r *saltpeter.Run) *api.Attempt {
 }
 
 // countsToAPI returns the value of [api.Run.Counts].
-func countsToAPI(counts saltpeter.Counts, ignored int) map[string]int {
+func countsToAPI(counts model.Counts, ignored int) map[string]int {
 	out := map[string]int{"total": counts.Total(), "counted": counts.Counted() - ignored}
 	if ignored > 0 {
 		out["ignored"] = ignored
 	}
 	for state, n := range counts {
 		if n > 0 {
-			out[saltpeter.TargetState(state).String()] = int(n)
+			out[model.TargetState(state).String()] = int(n)
 		}
 	}
 	return out
 }
 
 // classOf returns the value of [api.Run.Class].
-func classOf(r *saltpeter.Run) string {
+func classOf(r *model.Run) string {
 	if r.AwaitsRetry() {
 		return api.ClassRetrying
 	}
@@ -127,7 +127,7 @@ func classOf(r *saltpeter.Run) string {
 }
 
 // RunOf converts a run to its API form.
-func RunOf(r *saltpeter.Run) api.Run {
+func RunOf(r *model.Run) api.Run {
 	return api.Run{
 		ID:                r.ID,
 		Num:               r.Num,
@@ -166,13 +166,13 @@ func RunOf(r *saltpeter.Run) api.Run {
 }
 
 // RunTimesOf returns the times of a run in their API form.
-func RunTimesOf(r *saltpeter.Run) api.RunTimes {
+func RunTimesOf(r *model.Run) api.RunTimes {
 	return api.RunTimes{
 		Claimed: api.Time(r.ClaimedMillis), Started: api.Time(r.StartedMillis), Ended: api.Time(r.EndedMillis),
 	}
 }
 
-func runToAPIOrNil(r *saltpeter.Run) *api.Run {
+func runToAPIOrNil(r *model.Run) *api.Run {
 	if r == nil {
 		return nil
 	}
@@ -184,10 +184,10 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 //
 // An unreachable machine counts as failed, unless it has since run the job late or is about to (see
 // [CaughtUpMachines]).
-func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
+func FailedMachinesOfRun(v View, r *model.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)
-	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+	v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 		if state.IsUnsuccessful() && !caughtUp[machine] {
 			names = append(names, machine)
 		}
@@ -199,7 +199,7 @@ func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 // unixSecondsToAPITime converts a time in Unix seconds to an [api.Time]. Zero stays zero, which is null in JSON.
 func unixSecondsToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }
 
-func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {
+func windowToAPIOrNil(w *model.Window, now time.Time) *api.Window {
 	if w == nil {
 		return nil
 	}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // failedRunsReadTimeout limits how long [Summarizer.FailedRuns] spends reading failure messages. The limit is generous
@@ -25,7 +25,7 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	lastLines.deadline = time.Now().Add(failedRunsReadTimeout)
 	openByJob := map[string]openFailures{}
 	reads := 0
-	causeOf := func(r *saltpeter.Run) mainFailureCause {
+	causeOf := func(r *model.Run) mainFailureCause {
 		open, isLoaded := openByJob[r.Job]
 		if !isLoaded {
 			if j, exists := s.View.Job(r.Job); exists {
@@ -64,7 +64,7 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 
 // causeOnStillFailingMachines returns the run's most frequent cause of failure. It ignores machines that have since
 // recovered, because their old errors could hide a current problem.
-func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, open openFailures) mainFailureCause {
+func (l *lastOutputLineReader) causeOnStillFailingMachines(r *model.Run, open openFailures) mainFailureCause {
 	cause := l.mainCauseOf(r)
 	if cause.others == 0 || len(open) == 0 || open.isWholeJob() {
 		return cause
@@ -77,7 +77,7 @@ func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, ope
 
 // findNewestRunWithOpenFailure returns the number of the newest of the runs that failed where the job still fails, or
 // 0.
-func (s *Summarizer) findNewestRunWithOpenFailure(newestFirst []*saltpeter.Run, open openFailures) (num uint64) {
+func (s *Summarizer) findNewestRunWithOpenFailure(newestFirst []*model.Run, open openFailures) (num uint64) {
 	for i := 0; i < len(newestFirst) && num == 0 && len(open) > 0; i++ {
 		r := newestFirst[i]
 		if open.isWholeJob() && r.Counts.Counted() == 0 && r.FailsJob() {
@@ -131,7 +131,7 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 	q.Unsuccessful = true
 	indexByJob := map[string]int{}
 	const noWorkLimit = 0
-	q.Walk(s.View, fromNewestRun, noWorkLimit, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	q.Walk(s.View, fromNewestRun, noWorkLimit, func(r *model.Run, _ *model.Target) bool {
 		i, ok := indexByJob[r.Job]
 		if !ok {
 			i = len(lists)
@@ -146,10 +146,10 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 
 // currentJobState returns the current state of r's job, such as "failing" or "removed". [api.FailedRunGroup.JobState]
 // lists the values.
-func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
+func (s *Summarizer) currentJobState(r *model.Run) string {
 	j, exists := s.View.Job(r.Job)
 	switch {
-	case r.Cause == saltpeter.CauseExec: // a one-off command has no job
+	case r.Cause == model.CauseExec: // a one-off command has no job
 		return ""
 	case !exists:
 		return api.JobStateRemoved
@@ -158,7 +158,7 @@ func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
 	case j.IsFailing():
 		return api.JobStateFailing
 	case haveFailuresEnded(&j):
-		return saltpeter.RunOK.String()
+		return model.RunOK.String()
 	default:
 		lastFinished := cmp.Or(j.LastEnd, r) // LastEnd is nil if that run is not in the history
 		return lastFinished.State.String()
@@ -189,7 +189,7 @@ func jobStateUrgency(state string) int {
 		return 3
 	case api.JobStateKnown:
 		return 1
-	case saltpeter.RunOK.String(), api.JobStateRemoved, "":
+	case model.RunOK.String(), api.JobStateRemoved, "":
 		return 0
 	default: // the last run was killed or had no machines
 		return 2

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job keeps failing on a machine until it succeeds there. The replicated state decides that, and this file only reads
@@ -14,12 +14,12 @@ import (
 // history has it.
 
 // haveFailuresEnded reports whether the job has no open problem, although its last finished run failed.
-func haveFailuresEnded(j *saltpeter.JobStatus) bool {
+func haveFailuresEnded(j *model.JobStatus) bool {
 	return j.TracksProblems && len(j.Problems) == 0 && j.LastEnd != nil && j.LastEnd.FailsJob()
 }
 
 // lastFailedRun returns the job's newest run with an open failure, or nil if that run is unfinished or gone.
-func lastFailedRun(j *saltpeter.JobStatus) *saltpeter.Run {
+func lastFailedRun(j *model.JobStatus) *model.Run {
 	if !j.HasFailed() || j.LastEnd == nil || (j.TracksProblems && j.LastEnd.ID != j.Problems[0].Run) {
 		return nil
 	}
@@ -27,7 +27,7 @@ func lastFailedRun(j *saltpeter.JobStatus) *saltpeter.Run {
 }
 
 // unfinishedFailedRun returns the job's newest run with an open failure if that run is still in progress, or else nil.
-func unfinishedFailedRun(v View, j *saltpeter.JobStatus) *saltpeter.Run {
+func unfinishedFailedRun(v View, j *model.JobStatus) *model.Run {
 	if !j.TracksProblems || !j.HasFailed() || j.Active == 0 {
 		return nil
 	}
@@ -38,7 +38,7 @@ func unfinishedFailedRun(v View, j *saltpeter.JobStatus) *saltpeter.Run {
 }
 
 // OpenProblems returns a job's problems in their API form.
-func OpenProblems(v View, j *saltpeter.JobStatus) (problems []api.JobProblem) {
+func OpenProblems(v View, j *model.JobStatus) (problems []api.JobProblem) {
 	for _, p := range j.Problems {
 		out := api.JobProblem{
 			Kind: string(p.Kind), Run: p.Run, Count: p.Count, Due: api.Time(p.DueMillis), Known: p.Known,
@@ -49,7 +49,7 @@ func OpenProblems(v View, j *saltpeter.JobStatus) (problems []api.JobProblem) {
 		if p.Blocked {
 			r, ok := v.RunByID(p.Run)
 			out.Kind = api.JobProblemBlocked
-			out.Blocking = ok && (!r.State.Final() || (r.Counts[saltpeter.Lost] > 0 && r.KilledBy == ""))
+			out.Blocking = ok && (!r.State.Final() || (r.Counts[model.Lost] > 0 && r.KilledBy == ""))
 		}
 		problems = append(problems, out)
 	}
@@ -58,7 +58,7 @@ func OpenProblems(v View, j *saltpeter.JobStatus) (problems []api.JobProblem) {
 
 // newestProblemMillis returns when the job last failed, or its newest other problem was due. It is 0 if that is
 // unknown.
-func newestProblemMillis(j *saltpeter.JobStatus) (millis int64) {
+func newestProblemMillis(j *model.JobStatus) (millis int64) {
 	if r := lastFailedRun(j); r != nil {
 		millis = r.EndedMillis
 	}
@@ -67,7 +67,7 @@ func newestProblemMillis(j *saltpeter.JobStatus) (millis int64) {
 
 // newestUnmarkedDueMillis returns when the job's newest missed, blocked or late start was due, or 0. It ignores
 // problems that are marked as known.
-func newestUnmarkedDueMillis(j *saltpeter.JobStatus) (millis int64) {
+func newestUnmarkedDueMillis(j *model.JobStatus) (millis int64) {
 	for _, p := range j.Problems {
 		if !p.Known {
 			millis = max(millis, p.DueMillis)
@@ -78,9 +78,9 @@ func newestUnmarkedDueMillis(j *saltpeter.JobStatus) (millis int64) {
 
 // openFailures holds all machines on which a job is failing, sorted by name. The empty name represents a failure of the
 // job as a whole.
-type openFailures []saltpeter.OpenFailure
+type openFailures []model.OpenFailure
 
-func openFailuresOf(v View, j *saltpeter.JobStatus) openFailures {
+func openFailuresOf(v View, j *model.JobStatus) openFailures {
 	if !j.HasFailed() {
 		return nil
 	}
@@ -91,14 +91,14 @@ func openFailuresOf(v View, j *saltpeter.JobStatus) openFailures {
 
 	// The state records none while a node runs the first release.
 	for _, machine := range slices.Sorted(slices.Values(FailedMachinesOfRun(v, j.LastEnd))) {
-		open = append(open, saltpeter.OpenFailure{Machine: machine, Run: j.LastEnd.Num})
+		open = append(open, model.OpenFailure{Machine: machine, Run: j.LastEnd.Num})
 	}
 	return open
 }
 
 // find returns the failure on a machine, or nil.
-func (open openFailures) find(machine string) *saltpeter.OpenFailure {
-	byName := func(f saltpeter.OpenFailure, name string) int { return strings.Compare(f.Machine, name) }
+func (open openFailures) find(machine string) *model.OpenFailure {
+	byName := func(f model.OpenFailure, name string) int { return strings.Compare(f.Machine, name) }
 	if i, found := slices.BinarySearchFunc(open, machine, byName); found {
 		return &open[i]
 	}
@@ -128,13 +128,13 @@ func (open openFailures) runs() (nums []uint64) {
 
 // eachTarget calls yield with each failed result that is still in the history, newest run first, until yield returns
 // false.
-func (open openFailures) eachTarget(v View, job string, yield func(saltpeter.Target) bool) {
+func (open openFailures) eachTarget(v View, job string, yield func(model.Target) bool) {
 	more := true
 	for _, num := range open.runs() {
 		if r, ok := v.Run(num); !ok || r.Job != job { // a restore may have replaced the run
 			continue
 		}
-		findTargetsInState(v, num, saltpeter.TargetState.IsUnsuccessful, func(t saltpeter.Target) bool {
+		findTargetsInState(v, num, model.TargetState.IsUnsuccessful, func(t model.Target) bool {
 			if f := open.find(t.Machine); f != nil && f.Run == num {
 				more = yield(t)
 			}
@@ -149,8 +149,8 @@ func (open openFailures) eachTarget(v View, job string, yield func(saltpeter.Tar
 // countNotStarted counts the machines on which the command did not start.
 func (open openFailures) countNotStarted(v View) (count int) {
 	for _, num := range open.runs() {
-		isNotStarted := func(state saltpeter.TargetState) bool { return state == saltpeter.NotStarted }
-		if r, ok := v.Run(num); ok && r.Counts[saltpeter.NotStarted] > 0 {
+		isNotStarted := func(state model.TargetState) bool { return state == model.NotStarted }
+		if r, ok := v.Run(num); ok && r.Counts[model.NotStarted] > 0 {
 			v.FindOutcomes(num, isNotStarted, func(machine string) {
 				if f := open.find(machine); f != nil && f.Run == num {
 					count++
@@ -169,9 +169,9 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 	case err != nil:
 		return "", nil, err
 	case !j.IsFailing():
-		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
+		return "", nil, model.Errorf(model.CodeConflict, "job %q is not failing", job)
 	case !j.HasFailed():
-		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q has failed on no machine", job)
+		return "", nil, model.Errorf(model.CodeConflict, "job %q has failed on no machine", job)
 	}
 
 	if last := cmp.Or(lastFailedRun(&j), unfinishedFailedRun(v, &j)); last != nil {

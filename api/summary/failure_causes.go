@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // A run can fail on many machines, and for different reasons. Failures have the same cause if they have the same state
@@ -24,13 +24,13 @@ type mainFailureCause struct {
 	isUnread   bool // true if the messages were not read in time, so that Cause has only the run's state
 }
 
-func unreadCauseOf(r *saltpeter.Run) mainFailureCause {
+func unreadCauseOf(r *model.Run) mainFailureCause {
 	const noMachine, noExitCode, noMessage = "", 0, ""
 	return mainFailureCause{Cause: failure.NewCause(noMachine, r.State.String(), noExitCode, noMessage), isUnread: true}
 }
 
 // mainCauseOf returns the most frequent cause of failure among a failed run's machines.
-func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
+func (l *lastOutputLineReader) mainCauseOf(r *model.Run) mainFailureCause {
 	key := runResultsCacheKeyOf(r)
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
 		return cause
@@ -54,12 +54,12 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 // readMainCause examines up to maxCauseReads of r's failed machines, and stops early if it can't read an output. Unless
 // only is nil, it leaves out the machines that are not in it.
 func (l *lastOutputLineReader) readMainCause(
-	r *saltpeter.Run, only openFailures,
+	r *model.Run, only openFailures,
 ) (_ mainFailureCause, readFailed bool) {
 	var tally failure.CauseCounter
 	examined := 0
 	reasonOfRun := r.Text
-	findTargetsInState(l.view, r.Num, r.CountsAsFailure, func(t saltpeter.Target) (more bool) {
+	findTargetsInState(l.view, r.Num, r.CountsAsFailure, func(t model.Target) (more bool) {
 		reasonOfRun = cmp.Or(reasonOfRun, t.Text) // for a run whose machines were all canceled
 		if failure.WasCanceledBeforeStart(&t) || (only != nil && only.find(t.Machine) == nil) {
 			return true
@@ -84,14 +84,14 @@ func (l *lastOutputLineReader) readMainCause(
 }
 
 // addFailureOfWholeRun counts the failure of a run that failed as a whole, rather than on a machine.
-func addFailureOfWholeRun(tally *failure.CauseCounter, state saltpeter.RunState, reason string) {
+func addFailureOfWholeRun(tally *failure.CauseCounter, state model.RunState, reason string) {
 	const noMachine, noExitCode = "", 0
 	tally.Add(noMachine, state.String(), noExitCode, sanitizeLine(reason))
 }
 
 // sameCauseRuns holds failed runs of one job that have the same main cause.
 type sameCauseRuns struct {
-	runs []*saltpeter.Run // newest first
+	runs []*model.Run // newest first
 	// The cause is the sum of the runs' causes. Its field others is the largest of theirs.
 	mainFailureCause
 }
@@ -100,7 +100,7 @@ type sameCauseRuns struct {
 // of one job, newest first. The lists take turns, so that a job that fails constantly can't use up the time or the
 // limit on runs.
 func groupRunsByCause(
-	v View, lists [][]uint64, limit int, causeOf func(*saltpeter.Run) mainFailureCause,
+	v View, lists [][]uint64, limit int, causeOf func(*model.Run) mainFailureCause,
 ) (groups []*sameCauseRuns) {
 	singles := make([][]*sameCauseRuns, len(lists))
 	var unfinished []int // indexes of lists
@@ -113,7 +113,7 @@ func groupRunsByCause(
 				return true
 			}
 			r, _ := v.Run(lists[i][len(singles[i])])
-			singles[i] = append(singles[i], &sameCauseRuns{[]*saltpeter.Run{r}, causeOf(r)})
+			singles[i] = append(singles[i], &sameCauseRuns{[]*model.Run{r}, causeOf(r)})
 			limit--
 			return false
 		})

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // A filter with a mistyped name simply matches nothing, which can look like good news. The functions in this file find
@@ -57,12 +57,12 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 // example, a run that could not be launched is unsuccessful, but its state is not "failed".
 func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	wantsState := q.State
-	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
+	if wantsState == nil || !wantsState(model.RunFailed) {
 		return false
 	}
 
 	// Look for an unsuccessful run in the states that q excludes.
-	q.State = func(state saltpeter.RunState) bool { return !wantsState(state) }
+	q.State = func(state model.RunState) bool { return !wantsState(state) }
 	q.Unsuccessful = true
 	return s.hasRecentRun(q)
 }
@@ -95,7 +95,7 @@ func (s *Summarizer) findUnknownAndRemovedJobs(filter string) (unknown []api.Unk
 // UnknownName that suggests similar group names.
 func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	groups := map[string]bool{}
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	s.View.Jobs(fromFirstJob, func(j model.JobStatus) bool {
 		groups[j.Job.Group] = true
 		return j.Job.Group != group // stop at a match, which needs no suggestions
 	})
@@ -121,7 +121,7 @@ func (s *Summarizer) findUnknownMachineNames(ctx context.Context, names []string
 	// After a restart, MachineNames lacks machines that last ran long ago. So also search the runs for each name.
 	return slices.DeleteFunc(unknown, func(u api.UnknownName) bool {
 		found := false
-		s.View.FindRuns(saltpeter.RunFilter{Machine: u.Name}, func(_ *saltpeter.Run, t *saltpeter.Target) bool {
+		s.View.FindRuns(model.RunFilter{Machine: u.Name}, func(_ *model.Run, t *model.Target) bool {
 			found = !t.WasRequestedButUnmatched() // such a name may itself be a typo
 			return !found
 		})
@@ -178,7 +178,7 @@ func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *
 // nameLookupTimeout.
 func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	deadline := time.Now().Add(nameLookupTimeout)
-	q.walkWithDeadline(s.View, fromNewestRun, deadline, func(*saltpeter.Run, *saltpeter.Target) bool {
+	q.walkWithDeadline(s.View, fromNewestRun, deadline, func(*model.Run, *model.Target) bool {
 		found = true
 		return false
 	})
@@ -200,8 +200,8 @@ func findUnknownNames(filter, subject string, names, sortedKnown []string) (unkn
 		}
 
 		verb, literal := "is named", name
-		if saltpeter.IsPattern(name) {
-			matches := func(known string) bool { return saltpeter.MatchPattern(name, known) }
+		if model.IsPattern(name) {
+			matches := func(known string) bool { return model.MatchPattern(name, known) }
 			if slices.ContainsFunc(sortedKnown, matches) {
 				continue
 			}

@@ -4,21 +4,21 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // FindJob returns the named job, or a CodeNotFound error with a hint for the user.
-func FindJob(v View, name string) (saltpeter.JobStatus, error) {
+func FindJob(v View, name string) (model.JobStatus, error) {
 	j, ok := v.Job(name)
 	if ok {
 		return j, nil
 	}
 	if IsRemovedJob(v, name) {
-		return j, saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
+		return j, model.Errorf(model.CodeNotFound, "job %q was removed", name).
 			WithHint("its runs are kept: see GET /api/v1/jobs/{job}/runs")
 	}
-	return j, saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", name).
+	return j, model.Errorf(model.CodeNotFound, "job %q not found", name).
 		WithHint("%s", hintWithSuggestions(name, jobNames(v), "see GET /api/v1/jobs"))
 }
 
@@ -29,7 +29,7 @@ func hintWithSuggestions(name string, known []string, nextStep string) string {
 }
 
 // FindRun returns the run with the given ID, or a CodeNotFound error with a hint for the user.
-func FindRun(v View, id string) (*saltpeter.Run, error) {
+func FindRun(v View, id string) (*model.Run, error) {
 	r, ok := v.RunByID(id)
 	if ok {
 		return r, nil
@@ -37,24 +37,24 @@ func FindRun(v View, id string) (*saltpeter.Run, error) {
 	if p, isPlanned := v.PlannedStart(id); isPlanned {
 		return nil, newNotStartedError(&p)
 	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %q not found", id).
+	return nil, model.Errorf(model.CodeNotFound, "run %q not found", id).
 		WithHint("see GET /api/v1/runs; old runs are dropped by history_age and history_runs")
 }
 
 // FindMachine returns the named machine's state in the run r, or a CodeNotFound error with a hint for the user.
-func FindMachine(v View, r *saltpeter.Run, name string) (saltpeter.Target, error) {
+func FindMachine(v View, r *model.Run, name string) (model.Target, error) {
 	t, ok := v.FindTarget(r.Num, name)
 	if ok {
 		return t, nil
 	}
-	notFoundErr := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, r.ID)
-	if r.State == saltpeter.RunClaimed {
+	notFoundErr := model.Errorf(model.CodeNotFound, "machine %q is not in run %s", name, r.ID)
+	if r.State == model.RunClaimed {
 		return t, notFoundErr.WithHint("the machines of the run are not known yet")
 	}
 	return t, notFoundErr.WithHint("see GET /api/v1/runs/{run}/machines")
 }
 
 // jobsIn yields the view's active jobs in order of name.
-func jobsIn(v View) iter.Seq[saltpeter.JobStatus] {
-	return func(yield func(saltpeter.JobStatus) bool) { v.Jobs(fromFirstJob, yield) }
+func jobsIn(v View) iter.Seq[model.JobStatus] {
+	return func(yield func(model.JobStatus) bool) { v.Jobs(fromFirstJob, yield) }
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fleetTimeout limits how long a request waits for the list of all machines, which may have to come from the Salt
@@ -88,7 +88,7 @@ func (s *Summarizer) MachineNames(ctx context.Context) []string {
 
 // Targets returns the machines that a job would run on now. The caller supplies the matching machines. Targets adds any
 // active pause or maintenance window, both for the job and for each machine.
-func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
+func (s *Summarizer) Targets(job *model.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
 		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatchSize(job.Batch), Matched: matched,
 	}
@@ -109,12 +109,12 @@ func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTar
 
 // describeMaintenanceWindow returns a short description of a maintenance window or pause for users, including the
 // reason if one was given.
-func describeMaintenanceWindow(w *saltpeter.Window) string {
+func describeMaintenanceWindow(w *model.Window) string {
 	text := "maintenance of " + w.Scope.String()
 	if w.Pause {
 		text = "paused"
 	}
-	if w.Scope == saltpeter.ScopeGroup {
+	if w.Scope == model.ScopeGroup {
 		text += " " + w.Name
 	}
 	if w.Reason != "" {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job with the setting "after: a" starts when job a succeeds. It is a follower (or dependent job) of a, and a is its
@@ -50,12 +50,12 @@ func findFollowers(job string, direct map[string][]string) []string {
 const maxRunsBeforeFullRun = 50
 
 // holdsBackFollowers reports whether j is failing, and its last start on all machines has not succeeded.
-func (s *Summarizer) holdsBackFollowers(j *saltpeter.JobStatus) (holds bool) {
+func (s *Summarizer) holdsBackFollowers(j *model.JobStatus) (holds bool) {
 	if !j.HasFailed() {
 		return false
 	}
 	passed := 0
-	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *model.Run) bool {
 		isFull := len(r.Machines) == 0 && r.State.Final() && !r.Class().DidNotRun()
 		holds = isFull && r.EndedMillis > j.LastSuccessMillis
 		passed++
@@ -65,7 +65,7 @@ func (s *Summarizer) holdsBackFollowers(j *saltpeter.JobStatus) (holds bool) {
 }
 
 // findHeldBackJobs returns the jobs that have not started because j has failed.
-func (s *Summarizer) findHeldBackJobs(j *saltpeter.JobStatus) []string {
+func (s *Summarizer) findHeldBackJobs(j *model.JobStatus) []string {
 	if !s.holdsBackFollowers(j) {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (s *Summarizer) findHeldBackJobs(j *saltpeter.JobStatus) []string {
 
 // findFailingPredecessor returns the nearest job that j follows, directly or through others, and that holds it back. It
 // returns "" if there is none.
-func (s *Summarizer) findFailingPredecessor(j *saltpeter.JobStatus) string {
+func (s *Summarizer) findFailingPredecessor(j *model.JobStatus) string {
 	queue := slices.Clone(j.Job.Predecessors())
 	for i := 0; i < len(queue); i++ {
 		predecessor, ok := s.View.Job(queue[i])
@@ -114,7 +114,7 @@ func (s *Summarizer) indexDependentJobs() followerIndex {
 
 // skipIfPausedOrInMaintenance marks a predicted run as skipped if it falls within one of the given pauses or
 // maintenance windows. If the run is skipped for this or any other reason, the method appends it to j.blockedStarts.
-func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*saltpeter.Window) {
+func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*model.Window) {
 	// The job's own window replaces any reason that the start inherited from a predecessor.
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
 		start.skipReason = reason
@@ -133,7 +133,7 @@ func (s *predictedRun) willRunOnAnyMachine() bool { return s.skipReason == 0 && 
 // addMaintenanceBlockedStart records that j's start at the given time is blocked because all its machines are in
 // maintenance.
 func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
-	start := predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true}
+	start := predictedRun{at: at, skipReason: model.SkipMaintenance, runsNowhere: true}
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 

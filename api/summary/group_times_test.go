@@ -3,14 +3,14 @@ package summary
 import (
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMachineThatWasNeverLaunchedHasNoDuration(t *testing.T) {
-	for _, state := range []saltpeter.TargetState{saltpeter.NotStarted, saltpeter.Killed} {
+	for _, state := range []model.TargetState{model.NotStarted, model.Killed} {
 		var group api.MachineGroup
-		addMachineToGroup(&group, &saltpeter.Target{State: state, EndedMillis: 1_800_000_000_000})
+		addMachineToGroup(&group, &model.Target{State: state, EndedMillis: 1_800_000_000_000})
 		if group.MinMillis != 0 || group.MaxMillis != 0 {
 			t.Errorf("%v: durations = %d to %d ms, want none", state, group.MinMillis, group.MaxMillis)
 		}

@@ -1,8 +1,8 @@
 package summary
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // CountRuns counts the runs that match q, and groups the counts by run state.
@@ -11,7 +11,7 @@ import (
 // value work as in [RunQuery.Walk].
 func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
-	next = q.Walk(v, beforeNum, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	next = q.Walk(v, beforeNum, budget, func(r *model.Run, _ *model.Target) bool {
 		out.States[r.State.String()]++
 		return true
 	})

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const day = 24 * time.Hour
@@ -29,9 +29,9 @@ func newSummarizer(t *testing.T, n *apitest.Node) *summary.Summarizer {
 func addFinishedRun(n *apitest.Node, job string, ago time.Duration, machines []string, failed ...string) uint64 {
 	r := n.AddRun(job, n.Now().Add(-ago), machines...)
 	for i, m := range machines {
-		state := saltpeter.OK
+		state := model.OK
 		if slices.Contains(failed, m) {
-			state = saltpeter.Failed
+			state = model.Failed
 		}
 		n.FinishTarget(r.Num, i, state, state.Code())
 	}
@@ -42,16 +42,16 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 	n := apitest.New()
 	addFinishedRun(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
 	addFinishedRun(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
-	n.UpdateRun(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseManual
+	n.UpdateRun(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *model.Run) {
+		r.Cause = model.CauseManual
 		r.Actor = "ben"
 	})
-	n.UpdateRun(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) {
+	n.UpdateRun(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *model.Run) {
 		r.KilledBy = "ben"
 		r.Group = "front"
 	})
 	v := newSummarizer(t, n).View
-	failed := func(s saltpeter.TargetState) bool { return s == saltpeter.Failed }
+	failed := func(s model.TargetState) bool { return s == model.Failed }
 	for i, tc := range []struct {
 		q    summary.RunQuery
 		want []uint64
@@ -63,23 +63,23 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 		{summary.RunQuery{Job: ","}, nil},
 		{summary.RunQuery{Group: "front"}, []uint64{4}},
 		{summary.RunQuery{Person: "ben"}, []uint64{4, 3}},
-		{summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, []uint64{3}},
+		{summary.RunQuery{Causes: []string{model.CauseManual}}, []uint64{3}},
 		{summary.RunQuery{Machines: []string{"a"}}, []uint64{2, 1}},
 		{summary.RunQuery{Machines: []string{"a"}, Outcome: failed}, []uint64{2}},
 		{summary.RunQuery{Machines: []string{"[bc]"}, Outcome: failed}, []uint64{1}},
 		{summary.RunQuery{Machines: []string{"b", "nobody"}}, []uint64{3, 1}},
-		{summary.RunQuery{Outcome: func(s saltpeter.TargetState) bool { return s == saltpeter.OK }},
+		{summary.RunQuery{Outcome: func(s model.TargetState) bool { return s == model.OK }},
 			[]uint64{4, 3, 2, 1}},
 		{summary.RunQuery{
 			SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli(),
 		}, []uint64{3, 2}},
 	} {
 		var walked, passed []uint64
-		collect := func(r *saltpeter.Run, _ *saltpeter.Target) bool { walked = append(walked, r.Num); return true }
+		collect := func(r *model.Run, _ *model.Target) bool { walked = append(walked, r.Num); return true }
 		for next := tc.q.Walk(v, 0, 1, collect); next != 0; { // a budget of 1 walks one run per call
 			next = tc.q.Walk(v, next, 1, collect)
 		}
-		v.Runs(0, func(r *saltpeter.Run) bool {
+		v.Runs(0, func(r *model.Run) bool {
 			if tc.q.MatchesRun(v, r) {
 				passed = append(passed, r.Num)
 			}
@@ -170,8 +170,8 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		n.AddJob("j", nil)
 		last := ""
 		for ago := tc.first; ago >= tc.last; ago -= tc.every {
-			n.UpdateRun(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
-				r.State = saltpeter.RunOK
+			n.UpdateRun(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *model.Run) {
+				r.State = model.RunOK
 				r.EndedMillis = r.ClaimedMillis + tc.duration(ago).Milliseconds()
 				last = r.ID
 			})
@@ -194,19 +194,19 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 
 func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("j", func(s *saltpeter.JobStatus) { s.Skipped = 12 })
+	n.AddJob("j", func(s *model.JobStatus) { s.Skipped = 12 })
 	tickAgo := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
 	n.AddSkips("j",
-		saltpeter.Skip{
-			Reason: saltpeter.SkipPaused,
+		model.Skip{
+			Reason: model.SkipPaused,
 			First:  tickAgo(20*day + 2*time.Hour),
 			Last:   tickAgo(20*day - 8*time.Hour),
 			Count:  11,
 		},
-		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: tickAgo(day), Last: tickAgo(day), Count: 1})
+		model.Skip{Reason: model.SkipMissed, First: tickAgo(day), Last: tickAgo(day), Count: 1})
 	for _, ago := range []time.Duration{22 * day, 20*day + 5*time.Hour, 2 * day} {
 		num := addFinishedRun(n, "j", ago, []string{"a"}, "a")
-		n.UpdateRun(num, func(r *saltpeter.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
+		n.UpdateRun(num, func(r *model.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
 	}
 	got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day),
 		summary.JobFilter{})
@@ -217,8 +217,8 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 
 func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 	n := apitest.New()
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
-	got := newSummarizer(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
+	got := newSummarizer(t, n).Targets(&model.Job{Name: "j"}, api.Matched{
 		Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}},
 	})
 	if got.Maintenance != "" || got.Machines[0].Maintenance == "" || got.Machines[1].Maintenance != "" {
@@ -230,8 +230,8 @@ func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 // state.
 type repeatingView struct{ summary.View }
 
-func (v repeatingView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	v.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+func (v repeatingView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
+	v.View.FindRuns(f, func(r *model.Run, _ *model.Target) bool {
 		for yield(r, nil) {
 			if f.State != nil {
 				return true

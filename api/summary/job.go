@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // JobContext holds what the API says about a job that its status alone doesn't determine.
@@ -23,7 +23,7 @@ type JobContext struct {
 }
 
 // ContextOf returns the context of a job. The caller supplies the time of the job's next start.
-func (s *Summarizer) ContextOf(status *saltpeter.JobStatus, nextStart api.Time) JobContext {
+func (s *Summarizer) ContextOf(status *model.JobStatus, nextStart api.Time) JobContext {
 	maintenance := s.windows.activeForJob(status.Job.Name, status.Job.Group)
 	return JobContext{
 		Next:        nextStart,
@@ -36,7 +36,7 @@ func (s *Summarizer) ContextOf(status *saltpeter.JobStatus, nextStart api.Time) 
 }
 
 // ListedJob returns a job as lists of jobs show it. The result depends only on the arguments and the time.
-func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext) api.Job {
+func (s *Summarizer) ListedJob(status *model.JobStatus, context *JobContext) api.Job {
 	out := JobOf(status, s.Now, context.Next)
 	out.NextPlanned = context.NextPlanned
 	out.Maintenance = context.Maintenance
@@ -48,7 +48,7 @@ func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext)
 }
 
 // FullJob is like ListedJob, but adds the job's pending starts, and how and where it is written.
-func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) api.Job {
+func (s *Summarizer) FullJob(status *model.JobStatus, nextStart api.Time) api.Job {
 	out := s.ListedJob(status, new(s.ContextOf(status, nextStart)))
 	s.AddPendingStarts(&out)
 	out.Chain = s.ChainOf(out.Name)
@@ -61,7 +61,7 @@ func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) ap
 }
 
 // JobOf converts a job's status to its API form, without its [JobContext].
-func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.Job {
+func JobOf(status *model.JobStatus, now time.Time, nextStart api.Time) api.Job {
 	job := status.Job
 	out := api.Job{
 		Name:        job.Name,
@@ -142,7 +142,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 }
 
 // lastFinishedRunToReport returns the run that the API shows as the job's last finished run, or nil if there is none.
-func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
+func lastFinishedRunToReport(status *model.JobStatus) *model.Run {
 	newest := status.LastRun
 	if newest == nil {
 		return status.LastEnd
@@ -151,14 +151,14 @@ func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 	// While the job is failing, LastEnd is its newest failed run, which may be older than LastRun. Users should still
 	// see that the newest run was killed or found no machines, unless it was meant for only some of the job's machines.
 	wasForAllMachines := len(newest.Machines) == 0
-	if wasForAllMachines && (newest.State == saltpeter.RunKilled || newest.State == saltpeter.RunNoTargets) {
+	if wasForAllMachines && (newest.State == model.RunKilled || newest.State == model.RunNoTargets) {
 		return newest
 	}
 	return status.LastEnd
 }
 
 // failingMachineNames returns the machines on which a job has failed and not succeeded since.
-func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
+func failingMachineNames(j *model.JobStatus) (machines []string) {
 	for _, name := range j.FailsOn {
 		if name != "" { // an empty name stands for a failure of the job as a whole
 			machines = append(machines, name)
@@ -169,7 +169,7 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 
 // MachinesWithOlderFailures returns the machines on which the job failed in an earlier run and has not recovered.
 // Machines that also failed in the last finished run are left out. See [api.Job.FailsElsewhere].
-func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
+func MachinesWithOlderFailures(v View, j *model.JobStatus) []string {
 	last := cmp.Or(unfinishedFailedRun(v, j), lastFinishedRunToReport(j))
 	if last == nil {
 		return nil
@@ -179,19 +179,19 @@ func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
 
 // machinesFailingFromOtherRuns lists the machines where the job is currently failing. It leaves out the machines that
 // failed or were killed in the run with the given number.
-func machinesFailingFromOtherRuns(v View, j *saltpeter.JobStatus, run uint64) []string {
+func machinesFailingFromOtherRuns(v View, j *model.JobStatus, run uint64) []string {
 	names := failingMachineNames(j)
 	if len(names) == 0 {
 		return nil
 	}
 	failedInRun := map[string]bool{}
-	v.FindOutcomes(run, saltpeter.TargetState.IsUnsuccessful, func(machine string) { failedInRun[machine] = true })
+	v.FindOutcomes(run, model.TargetState.IsUnsuccessful, func(machine string) { failedInRun[machine] = true })
 	return slices.DeleteFunc(names, func(name string) bool { return failedInRun[name] })
 }
 
 // describeTriggers describes in English when a job starts: on its schedule, after other jobs, or both. scheduleText is
 // the English description of the schedule alone.
-func describeTriggers(j *saltpeter.Job, scheduleText string, hasFutureTicks bool) string {
+func describeTriggers(j *model.Job, scheduleText string, hasFutureTicks bool) string {
 	var parts []string
 	if hasFutureTicks {
 		parts = append(parts, scheduleText)
@@ -205,7 +205,7 @@ func describeTriggers(j *saltpeter.Job, scheduleText string, hasFutureTicks bool
 	return cmp.Or(strings.Join(parts, ", and "), scheduleText)
 }
 
-func formatBatchSize(b saltpeter.Batch) string {
+func formatBatchSize(b model.Batch) string {
 	switch {
 	case b.Size == 0:
 		return ""
@@ -216,14 +216,14 @@ func formatBatchSize(b saltpeter.Batch) string {
 	}
 }
 
-func formatUnreachableTolerance(s saltpeter.Share) string {
-	if s == saltpeter.FullShare {
+func formatUnreachableTolerance(s model.Share) string {
+	if s == model.FullShare {
 		return "ignore"
 	}
 	return formatPercentOrEmpty(s)
 }
 
-func formatPercentOrEmpty(s saltpeter.Share) string {
+func formatPercentOrEmpty(s model.Share) string {
 	if s == 0 {
 		return ""
 	}
@@ -231,7 +231,7 @@ func formatPercentOrEmpty(s saltpeter.Share) string {
 }
 
 // KnownFailureOf converts a known failure to its API form. It returns nil if k is nil.
-func KnownFailureOf(k *saltpeter.KnownFailure) *api.Known {
+func KnownFailureOf(k *model.KnownFailure) *api.Known {
 	if k == nil {
 		return nil
 	}
@@ -245,7 +245,7 @@ func formatCronDayOperator(matchAny bool) string {
 	return "and"
 }
 
-func retryToAPI(r saltpeter.Retry) *api.JobRetry {
+func retryToAPI(r model.Retry) *api.JobRetry {
 	if r.Times == 0 {
 		return nil
 	}

@@ -1,8 +1,8 @@
 package summary
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // retryOfRemovedJobText tells users why a pending retry won't start after its job is removed.
@@ -10,7 +10,7 @@ const retryOfRemovedJobText = "the job was removed (unless it is added back befo
 
 // runToAPIWithJobChanges is like [RunOf], but also fills in the fields that depend on the job's current state. They say
 // whether the job was edited or removed after r was created, and how that affects r.
-func runToAPIWithJobChanges(v View, r *saltpeter.Run) api.Run {
+func runToAPIWithJobChanges(v View, r *model.Run) api.Run {
 	out := RunOf(r)
 	out.JobChange = jobChangeSinceRunCreated(v, r)
 	out.WillBeDropped = isQueuedRunOfRemovedJob(v, r)
@@ -23,9 +23,9 @@ func runToAPIWithJobChanges(v View, r *saltpeter.Run) api.Run {
 
 // jobChangeSinceRunCreated returns [api.JobEdited] or [api.JobRemoved] if r's job has changed since r was created. It
 // returns "" if there is no change to report. See [api.Run.JobChange].
-func jobChangeSinceRunCreated(v View, r *saltpeter.Run) string {
+func jobChangeSinceRunCreated(v View, r *model.Run) string {
 	isOver := r.State.Final() && !r.AwaitsRetry()
-	if isOver || r.Cause == saltpeter.CauseExec {
+	if isOver || r.Cause == model.CauseExec {
 		return ""
 	}
 	job, exists := v.Job(r.Job)
@@ -45,8 +45,8 @@ func jobChangeSinceRunCreated(v View, r *saltpeter.Run) string {
 
 // isQueuedRunOfRemovedJob reports whether r is a queued run whose job has been removed. Queued means that r has not
 // started, and is waiting for an earlier run or a shared resource.
-func isQueuedRunOfRemovedJob(v View, r *saltpeter.Run) bool {
-	if r.State.Final() || r.Cause == saltpeter.CauseExec || r.StartedMillis != 0 {
+func isQueuedRunOfRemovedJob(v View, r *model.Run) bool {
+	if r.State.Final() || r.Cause == model.CauseExec || r.StartedMillis != 0 {
 		return false
 	}
 	_, exists := v.Job(r.Job)
@@ -58,7 +58,7 @@ func isQueuedRunOfRemovedJob(v View, r *saltpeter.Run) bool {
 
 // retryStatusOf returns r's retry status in its API form. For a pending retry, it also predicts whether the retry will
 // be dropped or blocked.
-func retryStatusOf(v View, r *saltpeter.Run) *api.Attempt {
+func retryStatusOf(v View, r *model.Run) *api.Attempt {
 	attempt := attemptToAPI(r)
 	if !r.AwaitsRetry() {
 		return attempt
@@ -80,6 +80,6 @@ func retryStatusOf(v View, r *saltpeter.Run) *api.Attempt {
 }
 
 // awaitsRetry reports whether r has a scheduled retry, and its job has not been removed.
-func awaitsRetry(v View, r *saltpeter.Run) bool {
+func awaitsRetry(v View, r *model.Run) bool {
 	return r.AwaitsRetry() && jobChangeSinceRunCreated(v, r) != api.JobRemoved
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // JobFilter selects jobs. An empty field matches all jobs.
@@ -105,7 +105,7 @@ func (s *Summarizer) onlyStartsManually(j *jobWithHistory) bool {
 
 // lastStartWasSkipped reports whether the job's most recent start was skipped, and was due within the last day.
 func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
-	if r := j.LastRun; r != nil && r.Class() == saltpeter.ClassSkipped {
+	if r := j.LastRun; r != nil && r.Class() == model.ClassSkipped {
 		return r.ClaimedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 	}
 	if j.Skipped == 0 { // the job has never been skipped

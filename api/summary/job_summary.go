@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // maxRecentStarts is how many of a job's latest starts its summary lists.
@@ -73,7 +73,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 }
 
 // newestUnfinishedRun returns the job's newest run that is in progress, or nil. Newer runs may have finished.
-func newestUnfinishedRun(v View, j *saltpeter.JobStatus) (newest *saltpeter.Run) {
+func newestUnfinishedRun(v View, j *model.JobStatus) (newest *model.Run) {
 	if j.LastRun != nil && !j.LastRun.State.Final() {
 		return j.LastRun
 	}
@@ -111,7 +111,7 @@ func streakLengthOf(j *jobWithHistory) int {
 // latestSkipRecords returns the job's latest skip records, oldest first. It tries to return at least n.
 //
 // Skips due to shadow mode are omitted. In that mode, another scheduler runs the job.
-func (s *Summarizer) latestSkipRecords(job string, n int) []saltpeter.Skip {
+func (s *Summarizer) latestSkipRecords(job string, n int) []model.Skip {
 	// The time farFuture selects records by count alone. Ask for twice as many, because up to every second record can
 	// be from shadow mode.
 	return s.recentSkippedStarts(job, farFuture, 2*n)
@@ -119,7 +119,7 @@ func (s *Summarizer) latestSkipRecords(job string, n int) []saltpeter.Skip {
 
 // recentStarts merges a job's runs and its skipped starts into one list, oldest first. It keeps only the newest
 // maxRecentStarts entries.
-func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
+func recentStarts(runs []index.RecentRun, skips []model.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
 		starts = append(starts, api.Start{
@@ -149,7 +149,7 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 
 // estimateSkippedStartTime estimates when one of several consecutive skipped starts was due, in Unix seconds. i is the
 // zero-based index of that start.
-func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
+func estimateSkippedStartTime(skip *model.Skip, i uint64) int64 {
 	if skip.Count < 2 {
 		return skip.Last
 	}
@@ -158,14 +158,14 @@ func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
 }
 
 // abbreviateDescription returns the first line of the job's description, for use in lists.
-func abbreviateDescription(job *saltpeter.Job) string {
+func abbreviateDescription(job *model.Job) string {
 	line, _, _ := strings.Cut(job.Description, "\n")
 	return plain.SingleLine(line, maxBriefDescriptionBytes)
 }
 
 // summarizeRunOfJob returns the summary of the run r, given its job's definition. If the job picks only some of its
 // machines for each run (number_of_targets), the run is marked as partial.
-func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
+func summarizeRunOfJob(r *model.Run, job *model.Job, usualDuration time.Duration) api.RunSummary {
 	summary := basicRunSummary(r, usualDuration)
 	summary.Partial = summary.Partial || job.NumberOfTargets > 0
 	return summary
@@ -176,9 +176,9 @@ const unknownUsualDuration time.Duration = 0
 
 // basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
 // long the job normally takes, or 0 if unknown.
-func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {
+func basicRunSummary(r *model.Run, usualDuration time.Duration) api.RunSummary {
 	// Counted is the number of machines that have finished and were not skipped.
-	unsuccessful := r.Counts.Counted() - int(r.Counts[saltpeter.OK])
+	unsuccessful := r.Counts.Counted() - int(r.Counts[model.OK])
 	ignored := countIgnoredUnreachable(r)
 	return api.RunSummary{
 		ID:          r.ID,
@@ -195,8 +195,8 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
 		Failed:      unsuccessful - ignored,
-		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
-		Killed:      int(r.Counts[saltpeter.Killed]),
+		NotStarted:  int(r.Counts[model.NotStarted]),
+		Killed:      int(r.Counts[model.Killed]),
 		Ignored:     ignored,
 		Skipped:     r.Counts.Skipped(),
 		DidNotRun:   r.Class().DidNotRun(),
@@ -207,6 +207,6 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 }
 
 // dueTimeOf returns a run's scheduled time. A manual run has none, so it counts from its creation.
-func dueTimeOf(r *saltpeter.Run) api.Time {
+func dueTimeOf(r *model.Run) api.Time {
 	return cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
 }

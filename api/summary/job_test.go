@@ -4,23 +4,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // While a job is failing, API clients expect last_end to be the failed run, unless a newer run on all machines was
 // killed or had no machines.
 func TestLastEndForAPIWhileJobFails(t *testing.T) {
-	failed := &saltpeter.Run{Num: 1, ID: "failed", State: saltpeter.RunFailed}
+	failed := &model.Run{Num: 1, ID: "failed", State: model.RunFailed}
 	for _, tc := range []struct {
-		last saltpeter.Run
+		last model.Run
 		want string
 	}{
-		{saltpeter.Run{ID: "some killed", State: saltpeter.RunKilled, Machines: []string{"a"}}, "failed"},
-		{saltpeter.Run{ID: "some ok", State: saltpeter.RunOK, Machines: []string{"a"}}, "failed"},
-		{saltpeter.Run{ID: "killed", State: saltpeter.RunKilled}, "killed"},
-		{saltpeter.Run{ID: "no machine", State: saltpeter.RunNoTargets}, "no machine"},
+		{model.Run{ID: "some killed", State: model.RunKilled, Machines: []string{"a"}}, "failed"},
+		{model.Run{ID: "some ok", State: model.RunOK, Machines: []string{"a"}}, "failed"},
+		{model.Run{ID: "killed", State: model.RunKilled}, "killed"},
+		{model.Run{ID: "no machine", State: model.RunNoTargets}, "no machine"},
 	} {
-		if got := lastFinishedRunToReport(&saltpeter.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
+		if got := lastFinishedRunToReport(&model.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
 			t.Errorf("after %s: %s, want %s", tc.last.ID, got.ID, tc.want)
 		}
 	}
@@ -28,7 +28,7 @@ func TestLastEndForAPIWhileJobFails(t *testing.T) {
 
 func TestJobStateWhileFirstRunAwaitsRetry(t *testing.T) {
 	job := newPlaceholderJob("dump", "")
-	job.LastRun = &saltpeter.Run{State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{RetryMillis: 1}}
+	job.LastRun = &model.Run{State: model.RunFailed, Attempt: &model.Attempt{RetryMillis: 1}}
 	s := New(Config{Now: time.Now}).SummarizerFor(emptyView{})
 	if got := s.summarizeJob(job, nil).State; got != "failed" {
 		t.Errorf("state = %q, want failed", got)
@@ -38,6 +38,6 @@ func TestJobStateWhileFirstRunAwaitsRetry(t *testing.T) {
 // emptyView has no windows, skips or planned starts.
 type emptyView struct{ View }
 
-func (emptyView) Windows() []saltpeter.Window                   { return nil }
-func (emptyView) LastSkips(string, int64, int) []saltpeter.Skip { return nil }
-func (emptyView) PlannedStarts(string) []saltpeter.PlannedStart { return nil }
+func (emptyView) Windows() []model.Window                   { return nil }
+func (emptyView) LastSkips(string, int64, int) []model.Skip { return nil }
+func (emptyView) PlannedStarts(string) []model.PlannedStart { return nil }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxJobWarnings limits how many configuration warnings are returned for one job.
@@ -14,7 +14,7 @@ const maxJobWarnings = 20
 // JobWarnings returns the warnings about the named job in this node's configuration files. It also works for a job that
 // is in the files, but not in the active configuration.
 func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarnings {
-	out := api.JobWarnings{Warnings: []saltpeter.Problem{}}
+	out := api.JobWarnings{Warnings: []model.Problem{}}
 	_, isActive := s.View.Job(job)
 	for _, p := range s.service.Node.Status(ctx).UnmergedProblems {
 		isWanted := p.Level == "warning" || (p.Level == "note" && !isActive)

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // jobWithHistory is a job's status together with data derived from its history.
 type jobWithHistory struct {
-	saltpeter.JobStatus
+	model.JobStatus
 	history   *index.Job
 	nextStart api.Time // the next scheduled start that is not expected to be skipped, or 0
 	// machineCount is the number of machines in the last run that covered all of the job's machines.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 const (
@@ -64,7 +64,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 // jobStartHistory returns the job's latest runs and skipped starts, newest first.
 func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLineReader) []api.JobStart {
 	starts := []api.JobStart{}
-	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *model.Run) bool {
 		runSummary := s.summarizeRun(r, j.history.Usual)
 		hasRunMessage := r.Text != "" // such as why the run ended without targets
 		if runSummary.Failed > 0 || hasRunMessage {
@@ -109,7 +109,7 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 
 // upcomingExcludedDays returns the next few days that schedule.Except excludes, such as holidays. It looks one year
 // ahead.
-func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []api.DayOff) {
+func (s *Summarizer) upcomingExcludedDays(schedule *model.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
 	}
@@ -142,13 +142,13 @@ func (s *Summarizer) summarizeFailingMachines(
 		open, runsRead = s.addStreaksFromHistory(j, open)
 	}
 	open = slices.Clone(open)
-	rank := func(f saltpeter.OpenFailure) int {
-		if f.State == saltpeter.NotStarted {
+	rank := func(f model.OpenFailure) int {
+		if f.State == model.NotStarted {
 			return f.Streak - math.MaxInt32
 		}
 		return f.Streak
 	}
-	slices.SortStableFunc(open, func(a, b saltpeter.OpenFailure) int { return cmp.Compare(rank(b), rank(a)) })
+	slices.SortStableFunc(open, func(a, b model.OpenFailure) int { return cmp.Compare(rank(b), rank(a)) })
 
 	out := []api.FailingMachine{}
 	for _, f := range firstN(open, maxFailingMachines) {
@@ -171,13 +171,13 @@ func (s *Summarizer) addStreaksFromHistory(j *jobWithHistory, open openFailures)
 		return nil, 0
 	}
 	hasSucceeded := map[string]bool{}
-	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
-		s.View.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *model.Run) bool {
+		s.View.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 			f := open.find(machine)
 			if f != nil && state.IsUnsuccessful() && !hasSucceeded[machine] {
 				f.State = cmp.Or(f.State, state)
 				f.Streak++
-			} else if f != nil && state == saltpeter.OK {
+			} else if f != nil && state == model.OK {
 				hasSucceeded[machine] = true
 			}
 			return true
@@ -186,7 +186,7 @@ func (s *Summarizer) addStreaksFromHistory(j *jobWithHistory, open openFailures)
 		return runsRead < maxNewerRuns
 	})
 	for i := range open {
-		open[i].State = cmp.Or(open[i].State, saltpeter.Failed)
+		open[i].State = cmp.Or(open[i].State, model.Failed)
 		open[i].Streak = max(open[i].Streak, 1)
 	}
 	return open, runsRead

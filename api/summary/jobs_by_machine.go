@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file finds the jobs that run on given machines. The job search uses it, so that typing "web1" finds a job with
@@ -49,12 +49,12 @@ func (s *machineSet) add(name string) {
 func (s *Summarizer) machinesNamed(ctx context.Context, names []string) *machineSet {
 	set := s.newMachineSet()
 	for _, name := range names {
-		if !saltpeter.IsPattern(name) {
+		if !model.IsPattern(name) {
 			set.add(name)
 			continue
 		}
 		for _, known := range s.MachineNames(ctx) {
-			if saltpeter.MatchPattern(name, known) {
+			if model.MatchPattern(name, known) {
 				set.add(known)
 			}
 		}
@@ -64,8 +64,8 @@ func (s *Summarizer) machinesNamed(ctx context.Context, names []string) *machine
 
 // literalTargets returns the job's targets if they are machine names: a list, or a glob without wildcards. Otherwise
 // it returns nil.
-func literalTargets(j *saltpeter.Job) []string {
-	isPlainGlob := j.TargetType == "glob" && !slices.ContainsFunc(j.Targets, saltpeter.IsPattern)
+func literalTargets(j *model.Job) []string {
+	isPlainGlob := j.TargetType == "glob" && !slices.ContainsFunc(j.Targets, model.IsPattern)
 	if j.TargetType == "list" || isPlainGlob {
 		return j.Targets
 	}
@@ -74,7 +74,7 @@ func literalTargets(j *saltpeter.Job) []string {
 
 // isUsedByJob reports whether the job runs on any machine in the set. If only Salt can evaluate the job's target
 // expression, the answer is based on the machines of the job's last run.
-func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
+func (s *machineSet) isUsedByJob(j *model.JobStatus) bool {
 	if len(s.names) == 0 || len(j.Job.Targets) == 0 {
 		return false
 	}
@@ -114,12 +114,12 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 func (s *machineSet) hasNameMatching(pattern string) bool {
 	return slices.ContainsFunc(s.names, func(name string) bool {
 		s.comparisons++
-		return saltpeter.MatchPattern(pattern, name)
+		return model.MatchPattern(pattern, name)
 	})
 }
 
-func (s *machineSet) hasMachineOfRun(r *saltpeter.Run) (found bool) {
-	s.view.Outcomes(r.Num, func(_ uint32, name string, _ saltpeter.TargetState) bool {
+func (s *machineSet) hasMachineOfRun(r *model.Run) (found bool) {
+	s.view.Outcomes(r.Num, func(_ uint32, name string, _ model.TargetState) bool {
 		s.comparisons++
 		found = s.has[name]
 		return !found
@@ -162,13 +162,13 @@ const maxSubstringMatches = 5
 // with or without its domain, a wildcard pattern, or a part of a name.
 func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 	set := s.newMachineSet()
-	isPattern := saltpeter.IsPattern(word)
+	isPattern := model.IsPattern(word)
 	var partialMatches []string
 	for _, name := range fleet {
 		lower := strings.ToLower(name)
 		host, _, _ := strings.Cut(lower, ".")
 		isExact := word == lower || word == host
-		if isExact || (isPattern && saltpeter.MatchPattern(word, lower)) {
+		if isExact || (isPattern && model.MatchPattern(word, lower)) {
 			set.add(name)
 		} else if strings.Contains(lower, word) {
 			partialMatches = append(partialMatches, name)

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestFindTargetsInStateYieldsMatchesUntilStopped(t *testing.T) {
@@ -21,7 +21,7 @@ func TestFindTargetsInStateYieldsMatchesUntilStopped(t *testing.T) {
 	view := newSummarizer(t, n).View
 	for limit := 1; limit <= len(failed)+1; limit++ {
 		var got []string
-		summary.FindTargetsInState(view, run, index.IsFailure, func(target saltpeter.Target) bool {
+		summary.FindTargetsInState(view, run, index.IsFailure, func(target model.Target) bool {
 			got = append(got, target.Machine)
 			return len(got) < limit
 		})
@@ -37,7 +37,7 @@ type outcomeReadCounter struct {
 	reads int
 }
 
-func (c *outcomeReadCounter) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+func (c *outcomeReadCounter) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	c.reads++
 	c.View.FindOutcomes(run, wanted, yield)
 }
@@ -94,19 +94,19 @@ func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
 	}
 	assertFailed(1, "m001", "m002")
 	assertFailed(0, "m001", "m002")
-	n.FinishTarget(run, 1, saltpeter.OK, 0)
+	n.FinishTarget(run, 1, model.OK, 0)
 	assertFailed(1, "m002")
 }
 
 // slowOutcomesView takes 100 ms to read the results of a run.
 type slowOutcomesView struct{ summary.View }
 
-func (v slowOutcomesView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+func (v slowOutcomesView) Outcomes(run uint64, yield func(uint32, string, model.TargetState) bool) {
 	time.Sleep(100 * time.Millisecond)
 	v.View.Outcomes(run, yield)
 }
 
-func (v slowOutcomesView) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+func (v slowOutcomesView) FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(string)) {
 	time.Sleep(100 * time.Millisecond)
 	v.View.FindOutcomes(run, wanted, yield)
 }

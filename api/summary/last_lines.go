@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Summaries show one line for each machine that explains its result, such as the error that it printed. That line is
@@ -53,7 +53,7 @@ func (s *Summarizer) newLastOutputLineReader(ctx context.Context) *lastOutputLin
 
 // firstFailure describes what went wrong on the run's first failed machine. If no machine failed, it uses the reason
 // recorded for the whole run (r.Text). It returns nil if there is neither.
-func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
+func (l *lastOutputLineReader) firstFailure(r *model.Run) *api.FirstFailure {
 	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
 		if r.Text == "" {
@@ -68,12 +68,12 @@ func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure 
 
 // messageOf returns the one-line message that explains a machine's result, such as the error in its output. If the
 // output can't be read, it returns the reason that was recorded with the result (t.Text).
-func (l *lastOutputLineReader) messageOf(t *saltpeter.Target) string {
+func (l *lastOutputLineReader) messageOf(t *model.Target) string {
 	return failure.Shorten(l.wholeMessageOf(t))
 }
 
 // wholeMessageOf is like messageOf, but doesn't shorten the message. Use it to group messages.
-func (l *lastOutputLineReader) wholeMessageOf(t *saltpeter.Target) string {
+func (l *lastOutputLineReader) wholeMessageOf(t *model.Target) string {
 	if tail, ok := l.outputTailOf(t); ok {
 		return tail.message
 	}
@@ -81,13 +81,13 @@ func (l *lastOutputLineReader) wholeMessageOf(t *saltpeter.Target) string {
 }
 
 // fallbackResultMessage returns the one-line message that explains a machine's result when no output is available.
-func fallbackResultMessage(t *saltpeter.Target) string {
+func fallbackResultMessage(t *model.Target) string {
 	return failure.MessageForTarget(t, "", nil, nil)
 }
 
 // tailBytesToRead returns how many bytes are read from the end of t's output.
-func tailBytesToRead(t *saltpeter.Target) uint64 {
-	if t.State == saltpeter.Failed {
+func tailBytesToRead(t *model.Target) uint64 {
+	if t.State == model.Failed {
 		return failure.TailBytes
 	}
 	return tailBytes
@@ -95,7 +95,7 @@ func tailBytesToRead(t *saltpeter.Target) uint64 {
 
 // outputTailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
 // deadline.
-func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
+func (l *lastOutputLineReader) outputTailOf(t *model.Target) (outputTail, bool) {
 	// Stored is the size of the output in bytes. Without output, the message comes from the recorded result.
 	if t.Stored == 0 {
 		message := fallbackResultMessage(t)
@@ -117,7 +117,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline)
 	defer cancel()
 	data, err := l.service.readOutputTail(ctx, t, tailBytesToRead(t))
-	if saltpeter.CodeOf(err) == saltpeter.CodeForbidden { // a later try wouldn't help
+	if model.CodeOf(err) == model.CodeForbidden { // a later try wouldn't help
 		return outputTail{message: cmp.Or(fallbackResultMessage(t), "(only admins read this output)")}, true
 	}
 	if err != nil {
@@ -139,8 +139,8 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 
 // usualLinesFor returns what the job printed when it last succeeded before t failed. It returns false if that output
 // can't be read now.
-func (l *lastOutputLineReader) usualLinesFor(ctx context.Context, t *saltpeter.Target) (failure.UsualLines, bool) {
-	if t.State != saltpeter.Failed {
+func (l *lastOutputLineReader) usualLinesFor(ctx context.Context, t *model.Target) (failure.UsualLines, bool) {
+	if t.State != model.Failed {
 		return nil, true
 	}
 	if t.Ref.Run == l.usualOfRun {
@@ -166,28 +166,28 @@ func (l *lastOutputLineReader) usualLinesFor(ctx context.Context, t *saltpeter.T
 // findEarlierAttempt returns the failed attempt that led to the retry t, so that users can see the real error. It
 // applies only if the retry never started on its machine, for example because of maintenance. It returns false for any
 // other target, or if it finds no failed attempt.
-func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (saltpeter.Target, bool) {
-	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
-		return saltpeter.Target{}, false
+func (l *lastOutputLineReader) findEarlierAttempt(t *model.Target) (model.Target, bool) {
+	if t.State != model.NotStarted || failure.WasCanceledBeforeStart(t) {
+		return model.Target{}, false
 	}
 
 	// A retry's Parent is the attempt before it. Go back to the last attempt that got further on this machine.
 	run, inHistory := l.view.Run(t.Ref.Run)
-	for inHistory && run.Cause == saltpeter.CauseRetry {
+	for inHistory && run.Cause == model.CauseRetry {
 		run, inHistory = l.view.RunByID(run.Parent)
 		if !inHistory {
 			break
 		}
 		earlier, hasMachine := l.view.FindTarget(run.Num, t.Machine)
-		if hasMachine && earlier.State != saltpeter.NotStarted {
+		if hasMachine && earlier.State != model.NotStarted {
 			return earlier, earlier.State.IsUnsuccessful()
 		}
 	}
-	return saltpeter.Target{}, false
+	return model.Target{}, false
 }
 
 // readOutputTail reads up to maxBytes from the end of t's output.
-func (s *Service) readOutputTail(ctx context.Context, t *saltpeter.Target, maxBytes uint64) ([]byte, error) {
+func (s *Service) readOutputTail(ctx context.Context, t *model.Target, maxBytes uint64) ([]byte, error) {
 	if t.Stored == 0 {
 		return nil, nil
 	}
@@ -207,12 +207,12 @@ func (s *Service) readOutputTail(ctx context.Context, t *saltpeter.Target, maxBy
 type outputTail struct {
 	// normalizedDigest identifies the last lines, ignoring numbers, IDs, times and the machine's own name. It leaves
 	// out the text of the message, which must be compared separately.
-	normalizedDigest saltpeter.Digest
+	normalizedDigest model.Digest
 	// nameAsTextDigest is like normalizedDigest, but treats the machine's own name as ordinary text. It matches if all
 	// machines print the same name, which happens to belong to one of them.
-	nameAsTextDigest saltpeter.Digest
+	nameAsTextDigest model.Digest
 	// exactDigest identifies all the text that was read, ignoring only the machine's own name.
-	exactDigest saltpeter.Digest
+	exactDigest model.Digest
 	// message is the line that explains the machine's result. See [failure.MessageForTarget].
 	message string
 	// lineCount is the number of whole lines that were read.
@@ -220,7 +220,7 @@ type outputTail struct {
 }
 
 // summarizeOutputTail builds the summary of text, which is the end of t's output and has the given message.
-func summarizeOutputTail(text, messageLine string, t *saltpeter.Target) outputTail {
+func summarizeOutputTail(text, messageLine string, t *model.Target) outputTail {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	lastLines := lines[max(len(lines)-comparedLines, 0):]
 
@@ -232,7 +232,7 @@ func summarizeOutputTail(text, messageLine string, t *saltpeter.Target) outputTa
 	return outputTail{
 		normalizedDigest: normalizedDigest,
 		nameAsTextDigest: nameAsTextDigest,
-		exactDigest:      saltpeter.DigestOf([]byte(textWithoutName)),
+		exactDigest:      model.DigestOf([]byte(textWithoutName)),
 		message:          message.Line,
 		lineCount:        len(lines),
 	}
@@ -243,7 +243,7 @@ func summarizeOutputTail(text, messageLine string, t *saltpeter.Target) outputTa
 //
 // messageKey is the normalized form of the line that explains the machine's result. The text of that line is not
 // hashed.
-func digestOutputLines(lines []string, messageKey []byte, machine string) (normalized, nameAsText saltpeter.Digest) {
+func digestOutputLines(lines []string, messageKey []byte, machine string) (normalized, nameAsText model.Digest) {
 	var normalizedKeys, nameAsTextKeys []byte
 	var parsed failure.ParsedLine // each call of Parse overwrites it
 	for _, line := range lines {
@@ -265,7 +265,7 @@ func digestOutputLines(lines []string, messageKey []byte, machine string) (norma
 		nameAsTextKeys = append(nameAsTextKeys, parsed.Key...)
 		nameAsTextKeys = append(nameAsTextKeys, '\n')
 	}
-	return saltpeter.DigestOf(normalizedKeys), saltpeter.DigestOf(nameAsTextKeys)
+	return model.DigestOf(normalizedKeys), model.DigestOf(nameAsTextKeys)
 }
 
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.

@@ -1,9 +1,9 @@
 package summary
 
 import (
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cache"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 const (
@@ -37,9 +37,9 @@ func newOutputTailCache() outputTailCache {
 // outputTailKey identifies one machine's output in a run. It changes when the output grows or the machine's state
 // changes.
 type outputTailKey struct {
-	ref    saltpeter.TargetRef
+	ref    model.TargetRef
 	stored uint64
-	state  saltpeter.TargetState
+	state  model.TargetState
 }
 
 // runResultsCacheKey is the cache key for data that is derived from a run's results. It includes the number of machines
@@ -47,20 +47,20 @@ type outputTailKey struct {
 type runResultsCacheKey struct {
 	run     uint64
 	claimed int64 // distinguishes runs that have the same number before and after a restore
-	counts  saltpeter.Counts
+	counts  model.Counts
 }
 
-func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
+func runResultsCacheKeyOf(r *model.Run) runResultsCacheKey {
 	return runResultsCacheKey{r.Num, r.ClaimedMillis, r.Counts}
 }
 
 // firstFailedTarget returns the result of the first machine on which r failed, or false if there is none.
-func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
+func (c *outputTailCache) firstFailedTarget(v View, r *model.Run) (found model.Target, ok bool) {
 	key := runResultsCacheKeyOf(r)
 
 	// Begin at the cached position (Ref.Target). Without one, the position is 0 and all machines are searched.
 	position, _ := c.firstFailures.Get(key)
-	v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+	v.TargetsOf(r.Num, position, func(t model.Target) bool {
 		ok = r.CountsAsFailure(t.State)
 		if ok {
 			found = t

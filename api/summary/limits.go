@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Readers must leave the scheduler an idle core. So searches and previews share half of the cores (searchLimiter), and
@@ -36,7 +36,7 @@ func takeSlot(ctx context.Context, slots chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with other readers").WithHint(busyHint)
+			return model.Errorf(model.CodeTooMany, "this node is busy with other readers").WithHint(busyHint)
 		}
 		return ctx.Err()
 	}
@@ -162,7 +162,7 @@ func (l searchLimiter) acquire(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(searchAdmitTimeout):
-		return saltpeter.Errorf(saltpeter.CodeTooMany,
+		return model.Errorf(model.CodeTooMany,
 			"this node is busy with %d other searches", maxConcurrentSearches).WithHint(busyHint)
 	}
 	err := takeSlot(ctx, l.workers)

@@ -3,25 +3,25 @@ package summary
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxFullRunLookback limits how many of a job's runs are searched for one that ran on all of the job's machines.
 const maxFullRunLookback = 200
 
 // isRunOnMachineSubset reports whether r was limited to some of its job's machines.
-func isRunOnMachineSubset(r *saltpeter.Run) bool {
-	return len(r.Machines) > 0 || r.Cause == saltpeter.CauseRetry
+func isRunOnMachineSubset(r *model.Run) bool {
+	return len(r.Machines) > 0 || r.Cause == model.CauseRetry
 }
 
 // lastRunOnAllMachines returns the job's newest finished run that was not limited to some machines, or nil.
-func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpeter.Run) {
+func (s *Summarizer) lastRunOnAllMachines(j *model.JobStatus) (full *model.Run) {
 	// LastEnd is the job's last finished run, or its newest failed run while the job is failing.
 	if j.LastEnd == nil || !isRunOnMachineSubset(j.LastEnd) {
 		return j.LastEnd
 	}
 	seen := 0
-	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *model.Run) bool {
 		if r.State.Final() && !isRunOnMachineSubset(r) {
 			full = r
 		}
@@ -33,7 +33,7 @@ func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpet
 
 // lastAndNextMachineCount returns how many machines the job ran on last time, and how many are expected next time. Runs
 // that were limited to some machines are ignored. A count is 0 if it is unknown.
-func (s *Summarizer) lastAndNextMachineCount(j *saltpeter.JobStatus) (last, next int) {
+func (s *Summarizer) lastAndNextMachineCount(j *model.JobStatus) (last, next int) {
 	r := s.lastRunOnAllMachines(j)
 	if r == nil {
 		return 0, 0
@@ -58,7 +58,7 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 
 // targetsUnchangedSince reports whether the job still has the same "targets" setting as it had for run r. That setting
 // selects the job's machines.
-func (s *Summarizer) targetsUnchangedSince(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
+func (s *Summarizer) targetsUnchangedSince(r *model.Run, j *model.JobStatus) bool {
 	if r.Digest == j.Digest { // the job's definition has not changed at all
 		return true
 	}
@@ -66,6 +66,6 @@ func (s *Summarizer) targetsUnchangedSince(r *saltpeter.Run, j *saltpeter.JobSta
 	return ok && haveSameTargets(old, j.Job)
 }
 
-func haveSameTargets(a, b *saltpeter.Job) bool {
+func haveSameTargets(a, b *model.Job) bool {
 	return a.TargetType == b.TargetType && a.NumberOfTargets == b.NumberOfTargets && slices.Equal(a.Targets, b.Targets)
 }

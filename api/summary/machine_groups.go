@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/failure"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // A run may have thousands of machines, but usually only a few different results. This file groups the machines that
@@ -51,30 +51,30 @@ type machineGroup struct {
 // machineGroupKey identifies a group of machines in a run. Machines with equal keys have the same result and similar
 // output.
 type machineGroupKey struct {
-	state        saltpeter.TargetState
+	state        model.TargetState
 	code, signal int
 	assumed      bool   // Target.Presumed: the result is only assumed, because the machine went silent
 	rebooting    string // see api.MachineGroup
 	hasRebooted  bool
 	// normalizedDigest identifies the message and the last lines of output, ignoring the numbers in them.
-	normalizedDigest saltpeter.Digest
+	normalizedDigest model.Digest
 	// variant separates machines whose output differs only in numbers. keyOf sets it for successful machines, and
 	// withOutput for other finished ones.
-	variant    saltpeter.Digest
+	variant    model.Digest
 	outputRead bool // false if the output was not compared, was deleted, or could not be read in time
 }
 
 // addRun assigns each machine of r to a group. If query is not empty, it includes only the machines whose name, output
 // or recorded reason (Target.Text) contains query.
-func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
+func (g *machineGrouper) addRun(v View, r *model.Run, query string) {
 	deadline := time.Now().Add(runSearchTimeout)
-	v.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
+	v.TargetsOf(r.Num, fromFirstTarget, func(t model.Target) bool {
 		if !g.matchesQuery(&t, query, deadline) {
 			return true
 		}
 		group := g.addTarget(&t)
 
-		if t.State == saltpeter.Lost && !t.Back { // lost, and has not reconnected
+		if t.State == model.Lost && !t.Back { // lost, and has not reconnected
 			// The machine had already been silent for r.LostAfterMillis when it was declared lost. The group shows the
 			// shortest silence of its machines.
 			silentMillis := g.nowMillis - t.EndedMillis + r.LostAfterMillis
@@ -87,7 +87,7 @@ func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 }
 
 // addTarget adds one machine to the group with the same result and output, and returns that group.
-func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
+func (g *machineGrouper) addTarget(t *model.Target) *machineGroup {
 	key, tail := g.keyOf(t) // also sets g.message
 	group := g.groups[key]
 	if group == nil {
@@ -108,7 +108,7 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 
 	group.Identical = group.Identical && tail.exactDigest == group.tail.exactDigest
 	group.messages.Add(&g.message)
-	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
+	if g.appliesStates && t.State == model.Failed && key.outputRead {
 		g.updateHiddenLineCount(&group.MachineGroup, t)
 	}
 	addMachineToGroup(&group.MachineGroup, t)
@@ -133,7 +133,7 @@ func (g *machineGrouper) filterBy(ctx context.Context, s *Summarizer, query stri
 
 // matchesQuery reports whether query occurs in a machine's name, its recorded reason (t.Text) or its output. The output
 // is searched only until the deadline.
-func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadline time.Time) bool {
+func (g *machineGrouper) matchesQuery(t *model.Target, query string, deadline time.Time) bool {
 	if strings.Contains(t.Machine, query) || strings.Contains(t.Text, query) {
 		return true
 	}
@@ -161,20 +161,20 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadlin
 }
 
 // isOutputMissing reports whether the machine's output was deleted, or the caller may not read it.
-func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
+func (g *machineGrouper) isOutputMissing(t *model.Target) bool {
 	// A machine may have sent output after the run's output was deleted.
 	return g.isMasked || (g.outputDropped && t.Stored == 0)
 }
 
 // keyOf returns the key by which the target's machine is grouped. It also returns a summary of the machine's last
 // output lines. As a side effect, it stores the machine's parsed message in g.message.
-func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail outputTail) {
+func (g *machineGrouper) keyOf(t *model.Target) (key machineGroupKey, tail outputTail) {
 	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
-	key.hasRebooted = t.EndReason == saltpeter.ReasonRebooted
+	key.hasRebooted = t.EndReason == model.ReasonRebooted
 	if t.Reboot != nil {
 		key.rebooting = rebootingOf(t.Reboot).Text()
 	}
-	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
+	compareOutput := t.State.Final() || (g.compareRunning && t.State == model.Started)
 	if compareOutput && !g.isOutputMissing(t) {
 		tail, key.outputRead = g.lastLines.outputTailOf(t)
 		if !key.outputRead {
@@ -185,13 +185,13 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	// Parsing masks the machine's own name, so that the messages of different machines can be equal. The message of a
 	// machine in maintenance only describes the maintenance and the user's reason, so nothing is masked there.
 	nameToMask := t.Machine
-	if t.State == saltpeter.InMaintenance {
+	if t.State == model.InMaintenance {
 		nameToMask = ""
 	}
 	g.message.Parse(cmp.Or(tail.message, fallbackResultMessage(t)), nameToMask)
 
 	// In the output of a successful machine, all numbers count, because a number such as a version may be the answer.
-	if t.State == saltpeter.OK {
+	if t.State == model.OK {
 		key.variant = tail.exactDigest
 	}
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
@@ -199,18 +199,18 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 
 // withOutput returns a copy of the key that also groups machines by their output. lastLines is a digest of the last
 // lines that a machine printed. message is that machine's parsed message.
-func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
+func (k machineGroupKey) withOutput(lastLines model.Digest, message *failure.ParsedLine) machineGroupKey {
 	// message.Key is the message with its numbers masked, and AppendValues returns those numbers.
-	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
-	if k.state.Final() && k.state != saltpeter.OK {
-		k.variant = saltpeter.DigestOf(message.AppendValues(nil)) // only the numbers in the message count
+	k.normalizedDigest = model.DigestOf(append(lastLines[:], message.Key...))
+	if k.state.Final() && k.state != model.OK {
+		k.variant = model.DigestOf(message.AppendValues(nil)) // only the numbers in the message count
 	}
 	return k
 }
 
 // addMachineToGroup adds a machine to a group and updates the group's times. An unfinished machine counts toward the
 // earliest start time. A finished machine counts toward the shortest and longest duration.
-func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
+func addMachineToGroup(group *api.MachineGroup, t *model.Target) {
 	group.Count++
 	group.Machines = append(group.Machines, t.Machine)
 
@@ -237,7 +237,7 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 
 // updateHiddenLineCount updates group.MoreLines for a machine that is about to join the group. Call it before adding
 // the machine. A group shows only one line of output, and MoreLines counts the remaining lines.
-func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltpeter.Target) {
+func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *model.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	// The group shows only one line, the message.
 	moreLines := max(tail.lineCount-1, 0)
@@ -309,17 +309,17 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	return out
 }
 
-func targetStateSortKey(s saltpeter.TargetState) int {
+func targetStateSortKey(s model.TargetState) int {
 	switch {
 	case index.IsFailure(s):
 		return 0
-	case s == saltpeter.Killed:
+	case s == model.Killed:
 		return 1
-	case s == saltpeter.Started || s == saltpeter.Granted:
+	case s == model.Started || s == model.Granted:
 		return 2
 	case !s.Final():
 		return 3
-	case s == saltpeter.OK:
+	case s == model.OK:
 		return 4
 	default:
 		return 5

@@ -3,9 +3,9 @@ package summary
 import (
 	"cmp"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // The machines of a run are first grouped by their exact machineGroupKey. That can separate machines that have the same
@@ -101,7 +101,7 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 	remaining := g.order[:0] // filter in place
 	for _, key := range g.order {
 		base := key.baseKey()
-		succeeded := key.state == saltpeter.OK
+		succeeded := key.state == model.OK
 
 		// The numbers are probably counters or IDs if they have many values, or if no two failed machines share them.
 		tooManyGroups := groupCounts[base] > maxNumericVariants
@@ -128,7 +128,7 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 }
 
 func (k machineGroupKey) baseKey() machineGroupKey {
-	k.variant = saltpeter.Digest{}
+	k.variant = model.Digest{}
 	return k
 }
 

@@ -6,9 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // MachineJob is a job that runs on one particular machine.
@@ -79,10 +79,10 @@ func (s *Summarizer) nextStartOn(j *jobWithHistory, machine string) api.Time {
 
 // failsOn reports whether a job has failed on a machine, and not succeeded there since. A machine that a stopped run
 // never reached is not to blame.
-func (s *Summarizer) failsOn(j *saltpeter.JobStatus, machine string) bool {
+func (s *Summarizer) failsOn(j *model.JobStatus, machine string) bool {
 	isListed := slices.Contains(j.FailsOn, machine)
 	last := lastFailedRun(j)
-	mayBeLeftOut := isListed && last != nil && last.Counts[saltpeter.NotStarted] > 0
+	mayBeLeftOut := isListed && last != nil && last.Counts[model.NotStarted] > 0
 	mayBeUnlisted := !isListed && last != nil && len(j.FailsOn) >= maxGroupNames
 	if mayBeLeftOut || mayBeUnlisted {
 		if t, found := s.View.FindTarget(last.Num, machine); found {
@@ -94,7 +94,7 @@ func (s *Summarizer) failsOn(j *saltpeter.JobStatus, machine string) bool {
 
 func (s *Summarizer) lastFailureOn(job, machine string, lastLines *lastOutputLineReader) (run, message string) {
 	query := RunQuery{Job: job, Machines: []string{machine}}
-	s.View.FindRuns(query.newMatcher(s.View).filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	s.View.FindRuns(query.newMatcher(s.View).filter, func(r *model.Run, _ *model.Target) bool {
 		if t, found := s.View.FindTarget(r.Num, machine); found && t.State.IsUnsuccessful() {
 			run, message = r.ID, lastLines.messageOf(&t)
 		}

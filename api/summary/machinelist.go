@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // These are the states of a machine, as the API reports them.
@@ -197,16 +197,16 @@ func (s *Summarizer) summarizeMachine(
 func machineStateFromResults(results []index.MachineResult) string {
 	state := machineResponding
 	for _, r := range results {
-		if r.EndReason == saltpeter.ReasonRestored {
+		if r.EndReason == model.ReasonRestored {
 			continue // a restore marks unfinished targets as lost, whether or not their machines respond
 		}
-		ranCommand := r.State.Final() && !r.State.IsSkipped() && r.State != saltpeter.NotStarted
+		ranCommand := r.State.Final() && !r.State.IsSkipped() && r.State != model.NotStarted
 		switch {
-		case r.State == saltpeter.Unreachable:
+		case r.State == model.Unreachable:
 			state = machineUnreachable
-		case r.State == saltpeter.Lost:
+		case r.State == model.Lost:
 			state = machineSilent
-		case r.State == saltpeter.Started || ranCommand:
+		case r.State == model.Started || ranCommand:
 			state = machineResponding
 		}
 	}
@@ -237,7 +237,7 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 		results = slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {
-		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in any run in the history", name).
+		err = model.Errorf(model.CodeNotFound, "machine %q is not in any run in the history", name).
 			WithHint("%s", hintWithSuggestions(name, s.MachineNames(ctx), "see GET /api/v1/summaries/machines"))
 	}
 	if err != nil {
@@ -284,7 +284,7 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	// countsAgainstMachine excuses a machine that was left out, because its run was stopped before the command started
 	// there. Unless IgnoreLeftOut is set, count such a machine as failed too.
 	if !s.IgnoreLeftOut {
-		ranker.shouldCount = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
+		ranker.shouldCount = func(t *model.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
 	if s.RankingTimeout > 0 {
 		ranker.deadline = time.Now().Add(s.RankingTimeout)

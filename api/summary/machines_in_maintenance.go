@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A maintenance window can cover individual machines. A job then still starts, but skips those machines. This file
@@ -138,7 +138,7 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 	if cachedCount, ok := cached.(int); ok {
 		return cachedCount, total
 	}
-	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ model.TargetState) bool {
 		if s.isMachineInWindows(active, machine) {
 			count++
 		}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // A maintenance window blocks starts for a period. Its scope is all jobs, a group, a job or a machine, and its name may
@@ -32,20 +32,20 @@ const (
 // have the same scope and period.
 type maintenanceCoverage struct {
 	summarizer *Summarizer
-	windows    []saltpeter.Window // never empty
-	machines   *machineSet        // the known machines that the windows cover; empty unless the scope is ScopeMachine
+	windows    []model.Window // never empty
+	machines   *machineSet    // the known machines that the windows cover; empty unless the scope is ScopeMachine
 }
 
 // scope returns the scope that all the windows share.
-func (c *maintenanceCoverage) scope() saltpeter.Scope { return c.windows[0].Scope }
+func (c *maintenanceCoverage) scope() model.Scope { return c.windows[0].Scope }
 
 // period returns the first window. All the windows have the same start and end times, so callers can read those times
 // from this one.
-func (c *maintenanceCoverage) period() *saltpeter.Window { return &c.windows[0] }
+func (c *maintenanceCoverage) period() *model.Window { return &c.windows[0] }
 
 // MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns
 // warnings about names that match nothing and are probably typos.
-func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
+func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []model.Window) (api.Covers, []string) {
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
 
@@ -120,13 +120,13 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 
 // affectedPlannedStarts returns the user-planned starts that the maintenance windows would block on at least one
 // machine. The earliest start comes first.
-func (c *maintenanceCoverage) affectedPlannedStarts() []saltpeter.PlannedStart {
+func (c *maintenanceCoverage) affectedPlannedStarts() []model.PlannedStart {
 	const anyJob = ""
 	starts := c.summarizer.View.PlannedStarts(anyJob)
-	return slices.DeleteFunc(starts, func(p saltpeter.PlannedStart) bool { return !c.coversPlannedStart(&p) })
+	return slices.DeleteFunc(starts, func(p model.PlannedStart) bool { return !c.coversPlannedStart(&p) })
 }
 
-func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool {
+func (c *maintenanceCoverage) coversPlannedStart(p *model.PlannedStart) bool {
 	startMillis := p.Request.At * 1000
 	j, ok := c.summarizer.View.Job(p.Request.Job)
 	if !ok || !c.period().ActiveAt(startMillis) {
@@ -134,8 +134,8 @@ func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool
 	}
 
 	// If the user chose the machines for this start, the job's other machines don't matter.
-	if c.scope() == saltpeter.ScopeMachine && len(p.Request.Machines) > 0 {
-		return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool {
+	if c.scope() == model.ScopeMachine && len(p.Request.Machines) > 0 {
+		return slices.ContainsFunc(c.windows, func(w model.Window) bool {
 			return slices.ContainsFunc(p.Request.Machines, w.CoversMachine)
 		})
 	}
@@ -144,8 +144,8 @@ func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool
 
 // coversRun reports whether a maintenance window affects the given run. A window does so if it covers the run's job, or
 // a machine where the run is not finished yet.
-func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
-	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
+func (c *maintenanceCoverage) coversRun(r *model.Run) bool {
+	if slices.ContainsFunc(c.windows, func(w model.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
 	}
 	for _, name := range firstN(c.machines.names, maxMachineLookups) {
@@ -158,8 +158,8 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 
 // preventsRunStart reports whether the maintenance windows will prevent the whole run from starting. Call it only for a
 // run that the windows cover.
-func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
-	if c.scope() == saltpeter.ScopeMachine {
+func (c *maintenanceCoverage) preventsRunStart(r *model.Run) bool {
+	if c.scope() == model.ScopeMachine {
 		return false // windows for individual machines never stop a whole run
 	}
 	isStillQueued := r.StartedMillis == 0 && c.summarizer.View.WaitsFor(r.Num) != ""
@@ -168,28 +168,28 @@ func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 
 // allowsRunToContinue reports whether the given unfinished run is covered by the maintenance windows, but will keep
 // going anyway.
-func (c *maintenanceCoverage) allowsRunToContinue(r *saltpeter.Run) bool {
+func (c *maintenanceCoverage) allowsRunToContinue(r *model.Run) bool {
 	return c.coversRun(r) && !c.preventsRunStart(r)
 }
 
 // coversJob reports whether the maintenance windows apply to the job, or to a machine that it runs on.
-func (c *maintenanceCoverage) coversJob(j *saltpeter.JobStatus) bool {
-	if c.scope() == saltpeter.ScopeMachine {
+func (c *maintenanceCoverage) coversJob(j *model.JobStatus) bool {
+	if c.scope() == model.ScopeMachine {
 		return c.machines.isUsedByJob(j)
 	}
-	return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
+	return slices.ContainsFunc(c.windows, func(w model.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
 }
 
 // newMaintenanceCoverage determines what the given maintenance windows cover. It also returns a warning for each name
 // or pattern that matches nothing.
 func (s *Summarizer) newMaintenanceCoverage(
-	ctx context.Context, windows []saltpeter.Window,
+	ctx context.Context, windows []model.Window,
 ) (cov *maintenanceCoverage, warnings []string) {
 	cov = &maintenanceCoverage{summarizer: s, windows: windows, machines: s.newMachineSet()}
 	switch scope := windows[0].Scope; scope {
-	case saltpeter.ScopeAll:
+	case model.ScopeAll:
 		return cov, []string{}
-	case saltpeter.ScopeMachine:
+	case model.ScopeMachine:
 		// Fill cov.machines with the known machines that match.
 		warnings = cov.forEachCoveredName(s.knownMachines(ctx), "known machine", cov.machines.add)
 		return cov, warnings
@@ -203,10 +203,10 @@ func (s *Summarizer) newMaintenanceCoverage(
 
 // jobOrGroupNames returns the sorted names of all active jobs if scope is ScopeJob, and otherwise the names of their
 // groups.
-func (s *Summarizer) jobOrGroupNames(scope saltpeter.Scope) []string {
+func (s *Summarizer) jobOrGroupNames(scope model.Scope) []string {
 	names := map[string]bool{}
 	for j := range jobsIn(s.View) {
-		if scope == saltpeter.ScopeJob {
+		if scope == model.ScopeJob {
 			names[j.Job.Name] = true
 		} else {
 			names[j.Job.Group] = true
@@ -241,14 +241,14 @@ func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun stri
 
 // forEachNameInWindow calls onMatch for each name in sortedNames that matches the maintenance window's name or pattern.
 // It reports whether any name matched.
-func forEachNameInWindow(w *saltpeter.Window, sortedNames []string, onMatch func(string)) (found bool) {
+func forEachNameInWindow(w *model.Window, sortedNames []string, onMatch func(string)) (found bool) {
 	_, found = slices.BinarySearch(sortedNames, w.Name)
 	if found {
 		onMatch(w.Name)
 	}
 	if w.Pattern {
 		for _, name := range sortedNames {
-			if saltpeter.MatchPattern(w.Name, name) {
+			if model.MatchPattern(w.Name, name) {
 				found = true
 				onMatch(name)
 			}

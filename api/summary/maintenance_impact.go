@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // MaintenanceImpact reports the starts that the given maintenance windows would prevent. There must be at least one
 // window, and all must have the same scope and period.
-func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []model.Window) api.Impact {
 	// Choose the period in which to count starts. Both of its ends are exclusive.
 	start, end := s.Now, s.Now.Add(openEndedHorizon)
 	beginsLater := windows[0].FromMillis > s.Now.UnixMilli()

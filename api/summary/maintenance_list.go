@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxWindowDetails limits how many maintenance windows and pauses [Summarizer.Maintenance] returns.
@@ -14,7 +14,7 @@ const maxWindowDetails = 200
 
 // listedWindow describes one maintenance window or pause. [Summarizer.Maintenance] uses it while building its list.
 type listedWindow struct {
-	window   *saltpeter.Window
+	window   *model.Window
 	coverage *maintenanceCoverage // the jobs, runs and machines that the window affects
 	detail   *api.WindowDetail    // the window's element of the result
 }
@@ -58,16 +58,16 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 }
 
 // windowsToList returns up to maxWindowDetails maintenance windows and pauses, in display order.
-func (s *Summarizer) windowsToList() (windows []saltpeter.Window) {
-	hasEnded := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() <= s.Now.UnixMilli() }
+func (s *Summarizer) windowsToList() (windows []model.Window) {
+	hasEnded := func(w *model.Window) bool { return w.End() != 0 && w.End() <= s.Now.UnixMilli() }
 
 	// Sort the ended windows last, so that they are the first to be omitted if there are too many.
 	all := s.View.Windows()
-	sorted := make([]*saltpeter.Window, len(all)) // pointers are much faster to sort
+	sorted := make([]*model.Window, len(all)) // pointers are much faster to sort
 	for i := range all {
 		sorted[i] = &all[i]
 	}
-	slices.SortStableFunc(sorted, func(a, b *saltpeter.Window) int {
+	slices.SortStableFunc(sorted, func(a, b *model.Window) int {
 		switch {
 		case hasEnded(a) == hasEnded(b):
 			return cmp.Compare(b.FromMillis, a.FromMillis)
@@ -85,13 +85,13 @@ func (s *Summarizer) windowsToList() (windows []saltpeter.Window) {
 
 // coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers.
 func (s *Summarizer) coveragePerMaintenanceWindow(
-	ctx context.Context, windows []saltpeter.Window,
+	ctx context.Context, windows []model.Window,
 ) []*maintenanceCoverage {
 	out := make([]*maintenanceCoverage, len(windows))
 	var fleet []string // all known machines; loaded for the first window that needs them
 	for i := range windows {
 		out[i] = &maintenanceCoverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
-		if windows[i].Scope != saltpeter.ScopeMachine {
+		if windows[i].Scope != model.ScopeMachine {
 			continue
 		}
 		if fleet == nil {
@@ -109,13 +109,13 @@ func (s *Summarizer) coveragePerMaintenanceWindow(
 
 // addSkipsCausedByWindow counts how often the job was skipped because of the given maintenance window or pause. It adds
 // the count to detail.Skipped.
-func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
+func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *model.Window, j *model.JobStatus) {
 	if j.Skipped == 0 {
 		return
 	}
-	reason := saltpeter.SkipMaintenance
+	reason := model.SkipMaintenance
 	if w.Pause {
-		reason = saltpeter.SkipPaused
+		reason = model.SkipPaused
 	}
 
 	// Each record covers a series of skipped starts, and has its times in Unix seconds. Visit the newest first.
@@ -135,7 +135,7 @@ func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpet
 
 // updateNextSkippedStart checks whether the active maintenance window w will block j's next scheduled run. If so, it
 // stores that run's time in detail.NextSkipped, unless the field already holds an earlier time.
-func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
+func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *model.Window, j *model.JobStatus) {
 	if !detail.Active {
 		return
 	}

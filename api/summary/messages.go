@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // This file answers the question "which messages do our runs print, and how often?". It picks output lines from many
@@ -26,7 +26,7 @@ import (
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
-	var unknownOldestRun *saltpeter.Run
+	var unknownOldestRun *model.Run
 	groups := newOutputLineGrouper(&search, unknownOldestRun, s.Now.UnixMilli())
 	var pattern *grep.Pattern
 	if search.Text != "" {
@@ -54,10 +54,10 @@ func (s *Summarizer) groupMatchingLines(
 ) (api.SearchEnd, error) {
 	scanner := runOutputScanner[runLineGroups]{
 		includesReasons: true, // also search the recorded reasons for failures
-		onLine: func(runGroups *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
+		onLine: func(runGroups *runLineGroups, r *model.Run, t *model.Target, line *grep.MatchedLine) bool {
 			return groups.addLine(runGroups, newMatchingLine(r, t, line, pattern))
 		},
-		onRun: func(r *saltpeter.Run, runGroups *runLineGroups) bool {
+		onRun: func(r *model.Run, runGroups *runLineGroups) bool {
 			groups.addRun(r, runGroups)
 			return true
 		},
@@ -75,7 +75,7 @@ func (s *Summarizer) groupLastOutputLines(
 	// By default, visit only runs with a failed machine. search.Unsuccessful also needs the runs that have none.
 	visited := search.RunQuery
 	if search.Outcome == nil && !search.Unsuccessful {
-		visited.Outcome = saltpeter.TargetState.IsUnsuccessful
+		visited.Outcome = model.TargetState.IsUnsuccessful
 	}
 
 	// The reader gets extra time, so that it can finish a run after the deadline.
@@ -86,7 +86,7 @@ func (s *Summarizer) groupLastOutputLines(
 	// visitRun groups the last lines of one run. It stops the walk at the deadline, or when it sets visitErr.
 	var visitErr error
 	isFirstRun := true
-	visitRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	visitRun := func(r *model.Run, _ *model.Target) bool {
 		// Always read the first run, so that every request makes progress.
 		if !isFirstRun && time.Now().After(deadline) {
 			return false
@@ -115,10 +115,10 @@ func (s *Summarizer) groupLastOutputLines(
 
 // addLastLines adds one line for each of the run's machines: the last line of the machine's output. It skips machines
 // that don't match the query.
-func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
+func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *model.Run) (err error) {
 	var runGroups runLineGroups // the run's lines, which addRun merges into g
 	var anySelected, anyOutputMissing bool
-	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
+	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		// Without a filter on outcomes, only failed machines are selected.
 		isSelected := q.MatchesMachine(machine, state) && (q.Outcome != nil || isMachineFailure(r, state))
 		if !isSelected {
@@ -127,7 +127,7 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 		anySelected = true
 
 		// TargetsOf yields the targets from this position on. Stop after the first, which is this machine's.
-		lastLines.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+		lastLines.view.TargetsOf(r.Num, position, func(t model.Target) bool {
 			anyOutputMissing = anyOutputMissing || hasLostAllOutput(&t)
 			err = g.addLastLineOfMachine(&runGroups, lastLines, r, &t)
 			return false
@@ -137,7 +137,7 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 
 	// A run can be unsuccessful without a failed machine. Its line is then the reason why it ended. If the query
 	// names machines, only a kill counts as such a reason.
-	reasonApplies := len(q.Machines) == 0 || r.State == saltpeter.RunKilled
+	reasonApplies := len(q.Machines) == 0 || r.State == model.RunKilled
 	if !anySelected && q.Unsuccessful && reasonApplies {
 		g.addLine(&runGroups, runEndReasonAsFoundLine(r))
 	}
@@ -152,10 +152,10 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 // addLastLineOfMachine adds one machine's last line of output to runGroups. It returns an error if the output can't be
 // read.
 func (g *outputLineGrouper) addLastLineOfMachine(
-	runGroups *runLineGroups, lastLines *lastOutputLineReader, r *saltpeter.Run, t *saltpeter.Target,
+	runGroups *runLineGroups, lastLines *lastOutputLineReader, r *model.Run, t *model.Target,
 ) error {
 	if _, isReadable := lastLines.outputTailOf(t); !isReadable {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable,
+		return model.Errorf(model.CodeUnavailable,
 			"this node can't read the output of %s in run %s", t.Machine, r.ID).
 			WithHint("try again, or ask another node")
 	}
@@ -173,19 +173,19 @@ func (g *outputLineGrouper) addLastLineOfMachine(
 }
 
 // hasLostAllOutput reports whether a machine printed output, but none of it is stored.
-func hasLostAllOutput(t *saltpeter.Target) bool {
+func hasLostAllOutput(t *model.Target) bool {
 	// The run's OutputDropped flag is not enough, because restores before Rules5 didn't set it.
 	return t.Stored == 0 && t.LeftOut > 0 // both count bytes of output
 }
 
 // runEndReasonAsFoundLine returns a search result line that says why the run ended, such as "killed by alice". Use it
 // for an unsuccessful run in which no machine failed.
-func runEndReasonAsFoundLine(r *saltpeter.Run) api.FoundLine {
+func runEndReasonAsFoundLine(r *model.Run) api.FoundLine {
 	reason := r.Text
-	if r.State == saltpeter.RunKilled {
+	if r.State == model.RunKilled {
 		reason = "killed by " + r.KilledBy
 	}
-	line := newFoundLine(r, &saltpeter.Target{}, cmp.Or(r.EndedMillis, r.ClaimedMillis), sanitizeLine(reason))
+	line := newFoundLine(r, &model.Target{}, cmp.Or(r.EndedMillis, r.ClaimedMillis), sanitizeLine(reason))
 	line.State = r.State.String()
 	return line
 }

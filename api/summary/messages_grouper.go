@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // This file groups similar output lines into messages. Lines are similar if they differ only in values such as numbers,
@@ -66,7 +66,7 @@ type runLineGroup struct {
 
 // newOutputLineGrouper returns an empty grouper whose chart covers the time range of the search. If the search has no
 // time range, the chart begins at oldestRun and ends now. oldestRun may be nil.
-func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *outputLineGrouper {
+func newOutputLineGrouper(search *Search, oldestRun *model.Run, nowMillis int64) *outputLineGrouper {
 	to := nowMillis
 	if search.UntilMillis != 0 {
 		to = min(search.UntilMillis-1, nowMillis)
@@ -149,7 +149,7 @@ func (g *outputLineGrouper) addLine(runGroups *runLineGroups, line api.FoundLine
 }
 
 // addRun adds the grouped lines of the run r to the totals across all runs.
-func (g *outputLineGrouper) addRun(r *saltpeter.Run, runGroups *runLineGroups) {
+func (g *outputLineGrouper) addRun(r *model.Run, runGroups *runLineGroups) {
 	g.out.Ungrouped += runGroups.ungrouped
 	if len(runGroups.byKey) == 0 {
 		return

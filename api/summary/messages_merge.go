@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // mergeableLineGroup is a group of similar output lines. It can be merged with another group of the same type G.

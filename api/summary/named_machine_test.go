@@ -6,17 +6,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addRunPrinting adds a run in which all machines fail with the given output. SELF stands for each machine's name.
-func addRunPrinting(n *apitest.Node, job string, age time.Duration, output string, machines ...string) *saltpeter.Run {
+func addRunPrinting(n *apitest.Node, job string, age time.Duration, output string, machines ...string) *model.Run {
 	r := n.AddRun(job, n.Now().Add(-age), machines...)
 	for i, name := range machines {
 		n.AppendOutput(r.Num, i, []byte(strings.ReplaceAll(output, "SELF", name)+"\n"))
-		n.FinishTarget(r.Num, i, saltpeter.Failed, 1)
+		n.FinishTarget(r.Num, i, model.Failed, 1)
 	}
 	return r
 }

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 const (
@@ -64,7 +64,7 @@ func (words SearchTerms) rank(name string) int {
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
-	addRun := func(r *saltpeter.Run) {
+	addRun := func(r *model.Run) {
 		isListed := slices.ContainsFunc(out.Runs, func(listed api.RunSummary) bool { return listed.ID == r.ID })
 		if !isListed {
 			out.Runs = append(out.Runs, s.summarizeRun(r, unknownUsualDuration))
@@ -81,7 +81,7 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	}
 
 	// Unfinished runs match by the name of their job.
-	s.View.Unfinished(func(r *saltpeter.Run) bool {
+	s.View.Unfinished(func(r *model.Run) bool {
 		if !words.Match(r.Job) {
 			return true
 		}
@@ -136,14 +136,14 @@ func (s *Summarizer) bestMatchingJobs(words SearchTerms) (jobs bestNameMatches) 
 	return jobs
 }
 
-func plannedStartAsRunSummary(p *saltpeter.PlannedStart) api.RunSummary {
+func plannedStartAsRunSummary(p *model.PlannedStart) api.RunSummary {
 	return api.RunSummary{
 		ID:      p.ID,
 		Job:     p.Request.Job,
 		Group:   p.Group,
 		State:   p.State,
 		Started: unixSecondsToAPITime(p.Request.At),
-		Cause:   saltpeter.CauseManual,
+		Cause:   model.CauseManual,
 		Actor:   p.Actor,
 		Note:    p.Request.Note,
 	}
@@ -162,7 +162,7 @@ func (s *Summarizer) SimilarNames(ctx context.Context, text string) api.Names {
 	return out
 }
 
-func (s *Summarizer) namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
+func (s *Summarizer) namedJobOf(j *model.JobStatus) api.NamedJob {
 	return api.NamedJob{
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // When a job fails, the lines that it did not print in a successful run often show the cause. This file finds these new
@@ -42,7 +42,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 		return out, err
 	}
 	// There is nothing to compare if the output was deleted, or if the run was a one-off command ("spctl exec").
-	if r.OutputDropped || r.Cause == saltpeter.CauseExec {
+	if r.OutputDropped || r.Cause == model.CauseExec {
 		return out, nil
 	}
 
@@ -82,7 +82,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 
 // normalizedLines yields each complete line at the end of a machine's output, together with a normalized copy. In the
 // copy, placeholders replace numbers, IDs, times and the machine's name.
-func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
+func normalizedLines(tail []byte, t *model.Target) iter.Seq2[string, string] {
 	text := failure.TrimPartialFirstLine(tail, t.Stored)
 	return func(yield func(line, normalized string) bool) {
 		var parsed failure.ParsedLine
@@ -100,13 +100,13 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 // success on the given machine, but accepts one on any machine. It returns the earlier run and the successful machine's
 // result. The run is nil if nothing was found.
 func (s *Summarizer) findEarlierSuccessfulRun(
-	r *saltpeter.Run, machine string,
-) (successRun *saltpeter.Run, successTarget saltpeter.Target) {
+	r *model.Run, machine string,
+) (successRun *model.Run, successTarget model.Target) {
 	// Search the recent runs, newest first. Remember the first one that succeeded only on other machines.
-	var fallback *saltpeter.Run
+	var fallback *model.Run
 	checked := 0
-	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {
-		if earlier.Counts[saltpeter.OK] > 0 && !earlier.OutputDropped {
+	s.View.RunsOfJob(r.Job, r.Num, func(earlier *model.Run) bool {
+		if earlier.Counts[model.OK] > 0 && !earlier.OutputDropped {
 			if t, ok := s.findSuccessfulTarget(earlier, machine); ok {
 				successRun, successTarget = earlier, t
 			} else if fallback == nil {
@@ -121,7 +121,7 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	}
 
 	// The job's last successful run may be older than the runs that were searched.
-	lastOK := newestRunBeforeNumber(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
+	lastOK := newestRunBeforeNumber(s.View, model.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
 	if lastOK != nil && !lastOK.OutputDropped {
 		if t, ok := s.findSuccessfulTarget(lastOK, machine); ok {
 			return lastOK, t
@@ -133,8 +133,8 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 
 	// Settle for a success on another machine.
 	if fallback != nil {
-		s.View.TargetsOf(fallback.Num, fromFirstTarget, func(t saltpeter.Target) bool {
-			if t.State == saltpeter.OK {
+		s.View.TargetsOf(fallback.Num, fromFirstTarget, func(t model.Target) bool {
+			if t.State == model.OK {
 				successRun, successTarget = fallback, t
 			}
 			return successRun == nil
@@ -144,7 +144,7 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 }
 
 // findSuccessfulTarget returns the result of a run on one machine, and reports whether the run succeeded there.
-func (s *Summarizer) findSuccessfulTarget(r *saltpeter.Run, machine string) (t saltpeter.Target, succeeded bool) {
+func (s *Summarizer) findSuccessfulTarget(r *model.Run, machine string) (t model.Target, succeeded bool) {
 	t, found := s.View.FindTarget(r.Num, machine)
-	return t, found && t.State == saltpeter.OK
+	return t, found && t.State == model.OK
 }

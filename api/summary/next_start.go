@@ -4,15 +4,15 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job
 // summaries are not needed.
-func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
+func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*model.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {
 		names[i] = j.Job.Name
@@ -31,7 +31,7 @@ func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobSt
 // NextScheduledStart returns the job that is due next outside its pauses and maintenance, and when. It returns "" and
 // nil if there is none.
 func (s *Summarizer) NextScheduledStart() (job string, at *api.Time) {
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	s.View.Jobs("", func(j model.JobStatus) bool {
 		nextUnix, due := s.nextStartOfJob(j.Job, s.Now.Unix())
 		if next := unixSecondsToAPITime(nextUnix); due && (at == nil || next < *at) {
 			job, at = j.Job.Name, &next
@@ -45,7 +45,7 @@ func (s *Summarizer) NextScheduledStart() (job string, at *api.Time) {
 // times that will probably be skipped.
 //
 // The parameter named "usual" is the job's normal duration, or 0 if unknown.
-func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+func (s *Summarizer) nextUnskippedStart(j *model.JobStatus, usual time.Duration) api.Time {
 	// A run in progress blocks the next starts until its expected end.
 	afterUnix := s.Now.Unix()
 	isBusy := isUnfinishedRunOnAllMachines(j.LastRun) && j.Active > 0
@@ -63,18 +63,18 @@ func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Durat
 
 // nextStartOfJob returns the job's first scheduled time after afterUnix that is outside its maintenance windows and
 // pauses, in Unix seconds. It returns false if there is no such time.
-func (s *Summarizer) nextStartOfJob(job *saltpeter.Job, afterUnix int64) (atUnix int64, due bool) {
+func (s *Summarizer) nextStartOfJob(job *model.Job, afterUnix int64) (atUnix int64, due bool) {
 	windows := s.windows.forJob(job.Name, job.Group)
 	return nextStartOutsideMaintenance(scheduleOf(job), windows, afterUnix)
 }
 
 // isUnfinishedRunOnAllMachines reports whether r is still in progress, and is not limited to a list of machines. It
 // returns false if r is nil.
-func isUnfinishedRunOnAllMachines(r *saltpeter.Run) bool {
+func isUnfinishedRunOnAllMachines(r *model.Run) bool {
 	return r != nil && !r.State.Final() && len(r.Machines) == 0
 }
 
 // scheduleOf returns the job's compiled schedule, from a cache.
-func scheduleOf(job *saltpeter.Job) *cronexpr.Schedule {
+func scheduleOf(job *model.Job) *cronexpr.Schedule {
 	return cronexpr.CompileCached(&job.Schedule)
 }

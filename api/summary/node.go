@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // View is an immutable snapshot of the replicated state, with the methods that the API needs to read it.
@@ -19,62 +19,62 @@ type View interface {
 	ClusterID() string
 	// Epoch returns a counter that starts at 1, and increases each time the cluster is restored or recovered.
 	Epoch() uint64
-	Settings() *saltpeter.Settings
+	Settings() *model.Settings
 	// Revision returns the active revision of the configuration.
-	Revision() *saltpeter.Revision
+	Revision() *model.Revision
 	// History returns the most recent revisions of the configuration, newest last.
-	History() []saltpeter.PastRevision
+	History() []model.PastRevision
 
-	Job(name string) (saltpeter.JobStatus, bool)
+	Job(name string) (model.JobStatus, bool)
 	// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
-	Jobs(after string, yield func(saltpeter.JobStatus) bool)
+	Jobs(after string, yield func(model.JobStatus) bool)
 	JobCount() int
 	// InactiveJobs calls yield, in name order, for each job that has runs but is not in the active configuration.
 	InactiveJobs(yield func(name, group string))
 	// OpenFailures returns all machines on which the job is failing, sorted by name.
-	OpenFailures(job string) []saltpeter.OpenFailure
+	OpenFailures(job string) []model.OpenFailure
 	// Definition returns the job definition with digest d. A run's definition stays available even if the job has
 	// changed since.
-	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
+	Definition(d model.Digest) (*model.Job, bool)
 
-	Run(num uint64) (*saltpeter.Run, bool)
-	RunByID(id string) (*saltpeter.Run, bool)
+	Run(num uint64) (*model.Run, bool)
+	RunByID(id string) (*model.Run, bool)
 	// Runs calls yield for each run, newest first. A nonzero before argument selects only the runs with lower numbers.
-	Runs(before uint64, yield func(*saltpeter.Run) bool)
-	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
+	Runs(before uint64, yield func(*model.Run) bool)
+	RunsOfJob(job string, before uint64, yield func(*model.Run) bool)
 	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, yield also gets that
 	// machine's state in the run.
-	FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool)
+	FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool)
 	// Outcomes calls yield with the position, name and state of each machine in a run. It is much faster than
 	// TargetsOf, which decodes all details.
-	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
+	Outcomes(run uint64, yield func(target uint32, machine string, state model.TargetState) bool)
 	// FindOutcomes calls yield with the name of each machine in the given run whose state passes the wanted filter.
-	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string))
+	FindOutcomes(run uint64, wanted func(model.TargetState) bool, yield func(machine string))
 	// HistoryFrom returns when the job's stored history begins, in Unix milliseconds, or 0 if no runs are stored. If
 	// job is empty, the result is for all jobs.
 	HistoryFrom(job string) int64
 	// HasDeletedRuns reports whether any run has ever left the history.
 	HasDeletedRuns() bool
 	// Unfinished calls yield for each unfinished run, oldest first.
-	Unfinished(yield func(*saltpeter.Run) bool)
-	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
+	Unfinished(yield func(*model.Run) bool)
+	FindTarget(run uint64, machine string) (model.Target, bool)
 	// TargetsOf calls yield with the details of each machine in a run. The from argument is the position of the first
 	// machine to visit.
-	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
+	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)
 
 	// Skips returns the job's skipped starts, oldest first. Each record is a series of consecutive skipped starts.
-	Skips(job string) []saltpeter.Skip
+	Skips(job string) []model.Skip
 	// LastSkips returns the job's recently skipped starts, oldest first. It returns all records since the time
 	// sinceUnix. If there are fewer than minCount, it adds older ones.
 	//
 	// It is much cheaper than Skips, which may return a month of records.
-	LastSkips(job string, sinceUnix int64, minCount int) []saltpeter.Skip
+	LastSkips(job string, sinceUnix int64, minCount int) []model.Skip
 	// Resources returns each shared resource, along with the runs that hold its slots or are waiting for one.
-	Resources() []saltpeter.ResourceUse
+	Resources() []model.ResourceUse
 	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
 	WaitsFor(run uint64) string
 	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
-	Held(run uint64) *saltpeter.Run
+	Held(run uint64) *model.Run
 	// Retries returns the numbers of up to limit runs that are due for a retry at nowMillis, earliest first. next is
 	// when the earliest remaining retry is due, or 0 if there is none.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
@@ -82,40 +82,40 @@ type View interface {
 	StopsRollouts() bool
 	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
 	// become a run.
-	PlannedStart(id string) (saltpeter.PlannedStart, bool)
+	PlannedStart(id string) (model.PlannedStart, bool)
 	// PlannedStarts returns a job's pending one-time starts, earliest first. An empty job name selects all jobs, even
 	// removed ones. The caller may modify the slice.
-	PlannedStarts(job string) []saltpeter.PlannedStart
+	PlannedStarts(job string) []model.PlannedStart
 	// ScanPlannedStarts calls yield for the pending starts of all jobs, sorted by time and ID. It begins after the
 	// given time and ID.
-	ScanPlannedStarts(afterMillis int64, afterID string, yield func(saltpeter.PlannedStart) bool)
+	ScanPlannedStarts(afterMillis int64, afterID string, yield func(model.PlannedStart) bool)
 	// HasIdempotencyKey reports whether an earlier request to start a job used the given key.
 	HasIdempotencyKey(key string) bool
 	// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late.
 	// untilMillis is the deadline for doing so, in Unix milliseconds, or 0 if no late run is possible.
-	AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64)
+	AwaitedMachines(run *model.Run, nowMillis int64) (machines []string, untilMillis int64)
 	// CatchUpEndText returns the reason why a job is no longer waiting for unreachable machines. A job can wait for
 	// machines that missed the given run, so that they can run it late. The result is "" if the job is still waiting or
 	// never waited.
-	CatchUpEndText(run *saltpeter.Run, nowMillis int64) string
+	CatchUpEndText(run *model.Run, nowMillis int64) string
 	// Windows returns the maintenance windows and pauses, including those that ended recently.
-	Windows() []saltpeter.Window
+	Windows() []model.Window
 
 	// Readers returns the progress of each destination that the cluster's events are delivered to, such as a
 	// notification channel.
-	Readers() []saltpeter.FeedReader
+	Readers() []model.FeedReader
 	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
-	Alerts(yield func(saltpeter.JobAlert) bool)
+	Alerts(yield func(model.JobAlert) bool)
 	// Told returns the recent events that users are notified about, such as the start or end of an alert. The newest
 	// event is last. Some of the notifications may not have been delivered yet.
-	Told() []saltpeter.Event
+	Told() []model.Event
 	// DroppedEarly returns how many runs were deleted early, to keep the history within the size limits history_targets
 	// and output_total.
 	DroppedEarly() uint64
 
 	// Token returns the token whose secret has the given hash, even if it is revoked or expired.
-	Token(hash saltpeter.Digest) (saltpeter.Token, bool)
-	Tokens() []saltpeter.Token
+	Token(hash model.Digest) (model.Token, bool)
+	Tokens() []model.Token
 }
 
 // These arguments make the methods of [View] iterate from the beginning.
@@ -133,7 +133,7 @@ type Node interface {
 	// no leader, it fails with CodeNoLeader after at most [api.LeaderWait].
 	Read(ctx context.Context, stale bool) (View, error)
 	// Output opens the stored output of one machine in a run.
-	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
+	Output(ctx context.Context, ref model.TargetRef) (Output, error)
 	// Scan searches all command output that this node stores. It returns how many output files were too damaged to
 	// read.
 	Scan(ctx context.Context, s *grep.ScanRequest) (unreadable int, err error)
@@ -146,7 +146,7 @@ type Node interface {
 	Status(ctx context.Context) NodeStatus
 	// Source returns where a job is defined in this node's configuration files, such as "file.yaml:12". It returns ""
 	// if those files don't contain the definition with the given digest.
-	Source(job string, definition saltpeter.Digest) string
+	Source(job string, definition model.Digest) string
 }
 
 // LeaderContact describes a node's last contact with a leader.
@@ -161,7 +161,7 @@ type LeaderContact struct {
 type Feed interface {
 	// Events calls yield for each event from number firstSeq on, until yield returns false. It skips events that are no
 	// longer stored, and doesn't wait for new ones.
-	Events(firstSeq uint64, yield func(saltpeter.Event) bool) error
+	Events(firstSeq uint64, yield func(model.Event) bool) error
 	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
 	// Moved returns a channel for waiting on new events. The channel is closed the next time that events may have been
@@ -176,7 +176,7 @@ type Output interface {
 	// Size returns the number of bytes stored so far.
 	Size() int64
 	// Gaps returns the positions at which bytes are missing, in order.
-	Gaps() []saltpeter.OutputGap
+	Gaps() []model.OutputGap
 	// Final reports whether the output is complete, which it normally is once the machine has a result. A machine that
 	// was only assumed to be lost is the exception, because it may reconnect and send more output.
 	Final() bool
@@ -199,10 +199,10 @@ type NodeStatus struct {
 	Members []api.Member
 	// Problems lists the problems in this node's configuration files. If any of them is an error, the last valid
 	// configuration stays active.
-	Problems []saltpeter.Problem
+	Problems []model.Problem
 	// UnmergedProblems is like Problems, but repeats a warning for each job that it applies to. It is empty while a
 	// configuration that was pushed through the API overrides the files. It must not be modified.
-	UnmergedProblems []saltpeter.Problem
+	UnmergedProblems []model.Problem
 	// Faults lists what is broken in this process, such as a failing store or a stalled loop. Any fault makes the node
 	// unhealthy.
 	Faults []string
@@ -231,10 +231,10 @@ type NodeStatus struct {
 // findTargetsInState filters a run's machines by state, using the wanted function. It calls yield for each match, until
 // yield returns false. It decodes only the matches, so it is much faster than [View.TargetsOf] when few machines match.
 func findTargetsInState(
-	v View, run uint64, wanted func(saltpeter.TargetState) bool, yield func(saltpeter.Target) bool,
+	v View, run uint64, wanted func(model.TargetState) bool, yield func(model.Target) bool,
 ) {
 	var positions []uint32
-	v.Outcomes(run, func(position uint32, _ string, state saltpeter.TargetState) bool {
+	v.Outcomes(run, func(position uint32, _ string, state model.TargetState) bool {
 		if wanted(state) {
 			positions = append(positions, position)
 		}
@@ -245,7 +245,7 @@ func findTargetsInState(
 	// and stops TargetsOf at a gap.
 	more := true
 	for more && len(positions) > 0 {
-		v.TargetsOf(run, positions[0], func(t saltpeter.Target) bool {
+		v.TargetsOf(run, positions[0], func(t model.Target) bool {
 			positions = positions[1:]
 			more = yield(t)
 			nextIsAdjacent := len(positions) > 0 && positions[0] == t.Ref.Target+1

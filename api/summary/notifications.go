@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/settingsview"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/settingsview"
 )
 
 // A channel is a destination for notifications, such as a webhook or an email address. Notifications are made from the
@@ -21,7 +21,7 @@ import (
 // in the API, Refused counts these notifications, Refusal is the latest reason, and NotTold lists what was affected.
 
 // notificationDonePredicate reports whether a channel has either delivered or abandoned the notification for an event.
-type notificationDonePredicate func(channel string, e *saltpeter.Event) bool
+type notificationDonePredicate func(channel string, e *model.Event) bool
 
 // Notifications returns the notification channels, the open alerts and the delivery status of recent notifications.
 func (s *Summarizer) Notifications() api.Notifications {
@@ -61,10 +61,10 @@ func (s *Summarizer) Notifications() api.Notifications {
 }
 
 // notificationOfEvent describes the notification for an event, including the channels that have not received it.
-func notificationOfEvent(v View, e *saltpeter.Event, isDone notificationDonePredicate) api.Notification {
+func notificationOfEvent(v View, e *model.Event, isDone notificationDonePredicate) api.Notification {
 	notification := api.Notification{
 		Time:    api.Time(e.Millis),
-		Over:    e.Type == saltpeter.EventAlertEnded,
+		Over:    e.Type == model.EventAlertEnded,
 		Waiting: []string{},
 		Alert: api.Alert{
 			Kind:     e.State, // an alert's event carries the kind of alert in State
@@ -83,9 +83,9 @@ func notificationOfEvent(v View, e *saltpeter.Event, isDone notificationDonePred
 	}
 	// These events are not alerts, so their type serves as the kind.
 	switch e.Type {
-	case saltpeter.EventOutput:
+	case model.EventOutput:
 		notification.Kind = e.Type.String()
-	case saltpeter.EventStartDropped:
+	case model.EventStartDropped:
 		notification.Kind = e.Type.String()
 		notification.Run = "" // the start never became a run
 	}
@@ -110,22 +110,22 @@ func newNotificationDonePredicate(v View) notificationDonePredicate {
 	for _, r := range v.Readers() {
 		nextEventByReader[r.Name] = r.Next
 	}
-	return func(channel string, e *saltpeter.Event) bool {
+	return func(channel string, e *model.Event) bool {
 		return e.Seq < nextEventByReader[feedReaderNameForEvent(channel, e)]
 	}
 }
 
 // feedReaderNameForEvent returns the name of the feed reader that delivers the event e to a channel.
-func feedReaderNameForEvent(channel string, e *saltpeter.Event) string {
-	if e.Type == saltpeter.EventOutput {
-		return saltpeter.OutputReaderOfChannel(channel)
+func feedReaderNameForEvent(channel string, e *model.Event) string {
+	if e.Type == model.EventOutput {
+		return model.OutputReaderOfChannel(channel)
 	}
-	return saltpeter.ReaderOfChannel(channel)
+	return model.ReaderOfChannel(channel)
 }
 
 // wasNotificationAbandoned reports whether the notification for an event will never be delivered to the channel.
-func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
-	return slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool {
+func wasNotificationAbandoned(v View, channel string, e *model.Event) bool {
+	return slices.ContainsFunc(v.Readers(), func(r model.FeedReader) bool {
 		return r.Name == feedReaderNameForEvent(channel, e) && r.NotTold.Has(e.Seq)
 	})
 }
@@ -134,8 +134,8 @@ func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 func failingHeartbeats(v View) (failing []api.Heartbeat) {
 	// One feed reader calls all the heartbeat URLs. Its Problem text lists the failures by job.
 	for _, r := range v.Readers() {
-		if r.Name == saltpeter.ReaderHeartbeat {
-			problems := saltpeter.ParseJobProblems(r.Problem)
+		if r.Name == model.ReaderHeartbeat {
+			problems := model.ParseJobProblems(r.Problem)
 			for _, job := range slices.Sorted(maps.Keys(problems)) {
 				failing = append(failing, api.Heartbeat{Job: job, Problem: problems[job]})
 			}
@@ -168,14 +168,14 @@ func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channe
 }
 
 func channelExists(v View, name string) bool {
-	return slices.ContainsFunc(v.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name })
+	return slices.ContainsFunc(v.Settings().Channels, func(c model.Channel) bool { return c.Name == name })
 }
 
 // channelDeliveryStatus returns the delivery problems and counters of the named notification channel.
 func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	// Combine the channel's two readers. Show the first problem, and the latest reason for abandoning a notification.
 	for _, r := range v.Readers() {
-		if !saltpeter.IsChannelReader(r.Name) || saltpeter.ChannelOfReader(r.Name) != name {
+		if !model.IsChannelReader(r.Name) || model.ChannelOfReader(r.Name) != name {
 			continue
 		}
 		if out.Problem == "" {
@@ -195,7 +195,7 @@ func channelDeliveryStatus(v View, name string) (out api.Channel) {
 
 // channelStatus returns a channel's destination and delivery status, including its last delivery and how many
 // notifications are waiting.
-func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicate) api.Channel {
+func channelStatus(v View, c *model.Channel, isDone notificationDonePredicate) api.Channel {
 	out := channelDeliveryStatus(v, c.Name)
 	out.Name = c.Name
 	out.Kind = c.Kind

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Older versions of Saltpeter (before fsm.Rules5) stored some facts about runs and events only in a text for users.
@@ -12,18 +12,18 @@ import (
 // if the field is missing. No other code may parse such a text.
 
 // runEndReason returns why r ended, or 0 if no reason is known.
-func runEndReason(r *saltpeter.Run) saltpeter.EndReason {
+func runEndReason(r *model.Run) model.EndReason {
 	// The text of an old run ends with the name of the setting whose time limit the run missed.
 	if r.EndReason == 0 && strings.HasSuffix(r.Text, "(start_within)") {
-		return saltpeter.ReasonTooLate
+		return model.ReasonTooLate
 	}
 	return r.EndReason
 }
 
 // maintenanceWindowOfEvent returns the maintenance window or pause that e sets or ends. It returns false for other
 // events.
-func maintenanceWindowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
-	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
+func maintenanceWindowOfEvent(e *model.Event) (w model.Window, ok bool) {
+	if e.Type != model.EventWindowSet && e.Type != model.EventWindowLifted {
 		return w, false
 	}
 	if e.Window != nil {
@@ -45,6 +45,6 @@ func maintenanceWindowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) 
 	rest = strings.TrimPrefix(strings.TrimSpace(rest), "(")
 	w.Reason = strings.TrimSuffix(rest, ")")
 
-	w.Scope, ok = saltpeter.ParseScope(scope)
+	w.Scope, ok = model.ParseScope(scope)
 	return w, ok
 }

@@ -7,19 +7,19 @@ import (
 	"io"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // OutputGroup is a set of machines of one run that have the same result and exactly the same output.
 type OutputGroup struct {
-	First    saltpeter.Target
+	First    model.Target
 	Machines []string
 	// IsUnread is true if the outputs could not be read, and so may differ.
 	IsUnread bool
 }
 
 type outputGroupKey struct {
-	state        saltpeter.TargetState
+	state        model.TargetState
 	code, signal int
 	reason       string
 	size         uint64
@@ -29,15 +29,15 @@ type outputGroupKey struct {
 
 // OutputGroups groups all machines of a run. Failures come first, and then the larger groups. It counts as
 // a search.
-func (s *Summarizer) OutputGroups(ctx context.Context, r *saltpeter.Run) ([]*OutputGroup, error) {
+func (s *Summarizer) OutputGroups(ctx context.Context, r *model.Run) ([]*OutputGroup, error) {
 	if err := s.service.searchLimiter.acquire(ctx); err != nil {
 		return nil, err
 	}
 	defer s.service.searchLimiter.release()
 
-	var targets []saltpeter.Target
+	var targets []model.Target
 	countBySize := map[uint64]int{}
-	s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
+	s.View.TargetsOf(r.Num, fromFirstTarget, func(t model.Target) bool {
 		targets = append(targets, t)
 		countBySize[t.Stored]++
 		return true
@@ -74,7 +74,7 @@ func (s *Summarizer) OutputGroups(ctx context.Context, r *saltpeter.Run) ([]*Out
 }
 
 func (s *Summarizer) digestOutput(
-	ctx context.Context, ref saltpeter.TargetRef, buf []byte,
+	ctx context.Context, ref model.TargetRef, buf []byte,
 ) (digest [sha256.Size]byte, err error) {
 	if ctx.Err() != nil {
 		return digest, ctx.Err()

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Limits on the lists in an overview.
@@ -98,7 +98,7 @@ func (s *Summarizer) findFailingAndRecoveredJobs(jobs []*jobWithHistory) (failin
 
 // recentlyRecovered reports whether the job's last run succeeded, but the job failed in the last 24 hours.
 func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
-	if j.LastEnd == nil || j.LastEnd.State != saltpeter.RunOK || j.LastFail == 0 {
+	if j.LastEnd == nil || j.LastEnd.State != model.RunOK || j.LastFail == 0 {
 		return false
 	}
 	// LastFail is the number of the newest unsuccessful run. It doesn't count as a failure if it was retried.

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestOverviewListsJobThatMatchesNoMachine(t *testing.T) {
@@ -17,8 +17,8 @@ func TestOverviewListsJobThatMatchesNoMachine(t *testing.T) {
 	n.AddJob("sync", nil)
 	for _, age := range []time.Duration{3 * time.Hour, 2 * time.Hour} {
 		r := n.AddRun("sync", n.Now().Add(-age))
-		n.EndRun(r.Num, saltpeter.RunNoTargets, "no machine matched")
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.EndedMillis = r.ClaimedMillis })
+		n.EndRun(r.Num, model.RunNoTargets, "no machine matched")
+		n.UpdateRun(r.Num, func(r *model.Run) { r.EndedMillis = r.ClaimedMillis })
 	}
 	overview, err := newSearchSummarizer(t, n).Overview(t.Context(), "", time.Time{})
 	if err != nil || overview.Failures != 1 || len(overview.Triage.Problems) != 1 {
@@ -30,7 +30,7 @@ func TestOverviewListsJobThatMatchesNoMachine(t *testing.T) {
 		t.Errorf("got %+v, want the reason, and two failures in 3 hours", problem)
 	}
 
-	n.FinishTarget(n.AddRun("sync", n.Now(), "db1").Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(n.AddRun("sync", n.Now(), "db1").Num, 0, model.OK, 0)
 	overview, err = newSearchSummarizer(t, n).Overview(t.Context(), "", time.Time{})
 	if err != nil || overview.Failures != 0 || len(overview.Recovered) != 1 {
 		t.Errorf("after a success: got %+v, %v, want a recovered job", overview, err)
@@ -69,14 +69,14 @@ func testOverviewBlamesMachineOnlyWithEvidence(t *testing.T) {
 			n.AddJob(fmt.Sprint("job", i), nil)
 			r := n.AddRun(fmt.Sprint("job", i), n.Now().Add(-time.Hour), strings.Fields(j.machine+" "+j.okOn)...)
 			if j.okOn != "" {
-				n.FinishTarget(r.Num, 1, saltpeter.OK, 0)
+				n.FinishTarget(r.Num, 1, model.OK, 0)
 			}
 			if j.output == unreachable {
-				n.FinishTarget(r.Num, 0, saltpeter.Unreachable, 0)
+				n.FinishTarget(r.Num, 0, model.Unreachable, 0)
 				continue
 			}
 			n.AppendOutput(r.Num, 0, []byte(j.output+"\n"))
-			n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+			n.FinishTarget(r.Num, 0, model.Failed, 1)
 		}
 		overview, err := newSearchSummarizer(t, n).Overview(t.Context(), "", time.Time{})
 		var problems []string

@@ -3,8 +3,8 @@ package summary
 import (
 	"math"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Limits on pending retries.
@@ -16,7 +16,7 @@ const (
 )
 
 // runsAwaitingRetry returns the failed runs that wait for a retry, with the earliest retry first.
-func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
+func (s *Summarizer) runsAwaitingRetry() (runs []*model.Run) {
 	const endOfTime = math.MaxInt64 // every retry is due by then
 	nums, _ := s.View.Retries(endOfTime, maxRetriesRead)
 	for _, num := range nums {

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // A plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as it has lately.
@@ -81,14 +81,14 @@ type jobForecast struct {
 type predictedRun struct {
 	job         *jobForecast
 	at, end     int64
-	triggeredBy *jobForecast            // the predecessor that triggers this start, or nil
-	planned     *saltpeter.PlannedStart // nil unless a user planned the start
-	retryOf     *saltpeter.Run          // nil unless the start is a pending retry
-	running     bool                    // true if the run has already started
-	collides    bool                    // true if the run is part of a conflict, such as an overrun
+	triggeredBy *jobForecast        // the predecessor that triggers this start, or nil
+	planned     *model.PlannedStart // nil unless a user planned the start
+	retryOf     *model.Run          // nil unless the start is a pending retry
+	running     bool                // true if the run has already started
+	collides    bool                // true if the run is part of a conflict, such as an overrun
 
 	// skipReason is 0 unless the start will be skipped.
-	skipReason saltpeter.SkipReason
+	skipReason model.SkipReason
 	// blockedBy is set if the start is skipped only because a direct or indirect predecessor is blocked. It is that
 	// predecessor, and skipReason and runsNowhere then describe why it is blocked.
 	blockedBy *jobForecast
@@ -228,7 +228,7 @@ func checkPeriodLength(from, to time.Time, maxLength time.Duration, maxLengthTex
 	if to.After(from) && to.Sub(from) <= maxLength {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown",
+	return model.Errorf(model.CodeInvalid, "the time from %s to %s can't be shown",
 		from.Format(time.RFC3339), to.Format(time.RFC3339)).
 		WithHint("from must be before to, by at most %s", maxLengthText)
 }

@@ -1,8 +1,8 @@
 package summary
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
@@ -91,7 +91,7 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 }
 
 // upcomingPlannedStart converts a planned start to an entry in the API's list of upcoming runs.
-func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
+func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *model.PlannedStart) api.Planned {
 	start := s.plannedStartToAPI(p)
 	out := api.Planned{
 		Job: start.Job, Group: start.Group, At: start.At, Machines: j.nextMachineCount, PlannedStart: &start,

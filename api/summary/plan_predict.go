@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // This file predicts the starts of one job for a plan. It collects the job's starts from all sources, sorts them by
@@ -97,7 +97,7 @@ func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobF
 // predictSkipsAndEndTimes predicts whether each upcoming run of a job will be skipped, and when it will end. It updates
 // the starts slice in place, and the slice must be sorted by time. The windows argument holds the job's maintenance
 // windows and pauses.
-func (f *runForecaster) predictSkipsAndEndTimes(job *jobForecast, starts []predictedRun, windows []*saltpeter.Window) {
+func (f *runForecaster) predictSkipsAndEndTimes(job *jobForecast, starts []predictedRun, windows []*model.Window) {
 	duration := job.history.Expected.Milliseconds()
 	var busyUntil int64 // when the job's previous run ends
 	for i := range starts {
@@ -148,15 +148,15 @@ func (f *runForecaster) applyOverlapPolicy(start *predictedRun, busyUntil int64)
 
 	switch overlapPolicy(job.Job) {
 	case "skip":
-		start.skipReason = saltpeter.SkipOverlap
-	case saltpeter.QueueWait:
+		start.skipReason = model.SkipOverlap
+	case model.QueueWait:
 		start.end = busyUntil // the caller adds the run's own duration
 	}
 }
 
 // overlapPolicy returns the name of the policy, such as "allow" or "skip", that applies if j is due while it is still
 // running.
-func overlapPolicy(j *saltpeter.Job) string {
+func overlapPolicy(j *model.Job) string {
 	if j.AllowOverlap {
 		return "allow"
 	}
@@ -179,7 +179,7 @@ func (j *jobForecast) recordFirstStartTimes(start *predictedRun) {
 // predictFrequentJobStart fills in the forecast for a job that runs very often. It predicts only when the job will
 // first start, and whether the job's runs will overlap.
 func (f *runForecaster) predictFrequentJobStart(
-	job *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
+	job *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*model.Window,
 ) {
 	job.frequent = true
 
@@ -224,7 +224,7 @@ func (f *runForecaster) predictFrequentJobStart(
 // predictDependentJobStarts predicts when the given job will be triggered by its predecessors. If all the predecessors
 // run too often to list their runs, it calls predictFirstDependentStart instead and returns nil.
 func (f *runForecaster) predictDependentJobStarts(
-	job *jobForecast, windows []*saltpeter.Window,
+	job *jobForecast, windows []*model.Window,
 ) (starts []predictedRun) {
 	var infrequent []*jobForecast // the predecessors whose starts are predicted one by one
 	var frequentDoneAt int64      // when all frequent predecessors have run once
@@ -268,7 +268,7 @@ func (f *runForecaster) predictDependentJobStarts(
 
 // predictFirstDependentStart predicts only the first run of a job that other jobs trigger. It also sets job.frequent,
 // which means that the job runs too often to list every run. firstDue is the time when the job is first triggered.
-func (f *runForecaster) predictFirstDependentStart(job *jobForecast, firstDue int64, windows []*saltpeter.Window) {
+func (f *runForecaster) predictFirstDependentStart(job *jobForecast, firstDue int64, windows []*model.Window) {
 	job.frequent = true
 	job.isDue = true
 	job.firstStart = firstTimeOutsideMaintenance(windows, firstDue, f.to)

@@ -8,18 +8,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addDailyJob adds a job that is due at the given "hours:minutes", or never if at is empty. It also adds one past run
 // of the given duration on the space-separated machines.
 func addDailyJob(
-	n *apitest.Node, name, at string, duration time.Duration, machines string, configure func(*saltpeter.Job),
+	n *apitest.Node, name, at string, duration time.Duration, machines string, configure func(*model.Job),
 ) {
-	n.AddJob(name, func(s *saltpeter.JobStatus) {
+	n.AddJob(name, func(s *model.JobStatus) {
 		s.Job.Schedule.Hour, s.Job.Schedule.Min, _ = strings.Cut(at, ":")
 		if at == "" {
 			s.Job.Schedule.Hour = "0"
@@ -30,7 +30,7 @@ func addDailyJob(
 			configure(s.Job)
 		}
 	})
-	n.UpdateRun(addFinishedRun(n, name, day, strings.Fields(machines)), func(r *saltpeter.Run) {
+	n.UpdateRun(addFinishedRun(n, name, day, strings.Fields(machines)), func(r *model.Run) {
 		r.StartedMillis = r.ClaimedMillis
 		r.EndedMillis = r.ClaimedMillis + duration.Milliseconds()
 	})
@@ -50,19 +50,19 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	n := apitest.New()
 	addDailyJob(n, "extract", "22:00", 30*time.Minute, "a", nil)
 	addDailyJob(n, "fetch", "23:00", 10*time.Minute, "b", nil)
-	addDailyJob(n, "load", "", time.Minute, "c", func(j *saltpeter.Job) {
+	addDailyJob(n, "load", "", time.Minute, "c", func(j *model.Job) {
 		j.AfterAll, j.Group = []string{"extract", "fetch"}, "etl"
 	})
 	addDailyJob(n, "held", "1,5:00", time.Minute, "d", nil)
-	addDailyJob(n, "next", "", time.Second, "d", func(j *saltpeter.Job) { j.After = "held" })
+	addDailyJob(n, "next", "", time.Second, "d", func(j *model.Job) { j.After = "held" })
 	addDailyJob(n, "slow", "3:0,30", 40*time.Minute, "e", nil)
 	addDailyJob(n, "poll", "*:*", time.Second, "a", nil)
-	addDailyJob(n, "echo", "", time.Second, "a", func(j *saltpeter.Job) { j.After = "poll" })
+	addDailyJob(n, "echo", "", time.Second, "a", func(j *model.Job) { j.After = "poll" })
 	addDailyJob(n, "paused", "*:*", time.Second, "a", nil)
-	n.AddWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeJob, Name: "held", FromMillis: 1, UntilMillis: n.Now().Add(20 * time.Hour).UnixMilli(),
+	n.AddWindow(model.Window{
+		Scope: model.ScopeJob, Name: "held", FromMillis: 1, UntilMillis: n.Now().Add(20 * time.Hour).UnixMilli(),
 	})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "paused", Pause: true, FromMillis: 1})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "paused", Pause: true, FromMillis: 1})
 	listStarts := func(p api.Plan) (all []string) {
 		for _, h := range p.Hours {
 			for _, s := range h.Listed {
@@ -95,17 +95,17 @@ func TestPlanListsFollowersOfPausedJob(t *testing.T) {
 	for name, predecessor := range map[string]string{
 		"load": "export", "mail": "load", "off": "export", "echo": "poll", "tock": "tick", "chime": "tock",
 	} {
-		addDailyJob(n, name, "", time.Second, "a", func(j *saltpeter.Job) { j.After = predecessor })
+		addDailyJob(n, name, "", time.Second, "a", func(j *model.Job) { j.After = predecessor })
 	}
 	for name, missing := range map[string][]string{"join": {"fine", "export"}, "ready": {"fine"}} {
-		n.AddJob(name, func(s *saltpeter.JobStatus) {
+		n.AddJob(name, func(s *model.JobStatus) {
 			s.Job.Schedule.Year = "2020"
 			s.Job.AfterAll = []string{"fine", "export"}
 			s.AfterMissing = missing
 		})
 	}
 	for _, name := range []string{"export", "poll", "off", "tock"} {
-		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: name, Pause: true, FromMillis: 1})
+		n.AddWindow(model.Window{Scope: model.ScopeJob, Name: name, Pause: true, FromMillis: 1})
 	}
 	got := map[string]string{}
 	for _, hour := range mustPlan(t, n, summary.JobFilter{}).Hours {
@@ -124,10 +124,10 @@ func TestPlanListsFollowersOfPausedJob(t *testing.T) {
 
 func TestPlanFindsCollisions(t *testing.T) {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) {
-		s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 3}, "disk": {Most: 1, Each: true}}
+	n.Configure(func(s *model.Settings) {
+		s.Resources = map[string]model.Resource{"oracle": {Most: 3}, "disk": {Most: 1, Each: true}}
 	})
-	uses := func(name string) func(*saltpeter.Job) { return func(j *saltpeter.Job) { j.Uses = []string{name} } }
+	uses := func(name string) func(*model.Job) { return func(j *model.Job) { j.Uses = []string{name} } }
 	addDailyJob(n, "a", "10:00", time.Hour, "m1 m2 m3", nil)
 	addDailyJob(n, "b", "10:30", time.Hour, "m2 m3 m4", nil)
 	addDailyJob(n, "c", "10:40", 5*time.Minute, "m3", nil)
@@ -139,7 +139,7 @@ func TestPlanFindsCollisions(t *testing.T) {
 	addDailyJob(n, "alone", "16:00", time.Minute, "x1 x2 x3 x4", uses("oracle"))
 	addDailyJob(n, "d1", "18:00", 10*time.Second, "y1 y2", uses("disk"))
 	addDailyJob(n, "d2", "18:00", 10*time.Second, "y2 y3", uses("disk"))
-	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *saltpeter.Job) { j.Queue = saltpeter.QueueWait })
+	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *model.Job) { j.Queue = model.QueueWait })
 	var got []string
 	for _, c := range mustPlan(t, n, summary.JobFilter{}).Collisions {
 		got = append(got, fmt.Sprint(c.Kind, c.At.Time().Format(" 15:04 "), c.Jobs, c.Machines, c.Needed, " ",
@@ -157,7 +157,7 @@ func TestPlanFindsCollisions(t *testing.T) {
 func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 	n := apitest.New()
 	for i := range 8400 {
-		n.AddJob(fmt.Sprint("j", i), func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "*/2" })
+		n.AddJob(fmt.Sprint("j", i), func(s *model.JobStatus) { s.Job.Schedule.Hour = "*/2" })
 	}
 	p := mustPlan(t, n, summary.JobFilter{})
 	listed := 0
@@ -174,20 +174,20 @@ func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 
 func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
-	usesOracle := func(j *saltpeter.Job) { j.Uses = []string{"oracle"} }
-	onList := func(machines ...string) func(*saltpeter.Job) {
-		return func(j *saltpeter.Job) { j.TargetType, j.Targets = "list", machines }
+	n.Configure(func(s *model.Settings) { s.Resources = map[string]model.Resource{"oracle": {Most: 1}} })
+	usesOracle := func(j *model.Job) { j.Uses = []string{"oracle"} }
+	onList := func(machines ...string) func(*model.Job) {
+		return func(j *model.Job) { j.TargetType, j.Targets = "list", machines }
 	}
 	addDailyJob(n, "dump", "10,11:00", 3*time.Hour, "db1", usesOracle)
 	addDailyJob(n, "poll", "*:*", time.Hour, "db1", nil)
-	addDailyJob(n, "report", "10:10", time.Minute, "web1", func(j *saltpeter.Job) {
+	addDailyJob(n, "report", "10:10", time.Minute, "web1", func(j *model.Job) {
 		usesOracle(j)
 		onList("web1")(j)
 	})
 	addDailyJob(n, "a", "12:00", 10*time.Minute, "db1 web1", onList("db1", "web1"))
 	addDailyJob(n, "b", "12:00", 10*time.Minute, "db1 web2", onList("db1", "web2"))
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db1", FromMillis: 1})
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db1", FromMillis: 1})
 	p := mustPlan(t, n, summary.JobFilter{})
 	if p.CollisionCount != 0 {
 		t.Errorf("collisions = %+v, want none", p.Collisions)
@@ -202,10 +202,10 @@ func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
 func TestPlanForgetsMachineCountAfterEditOfTargets(t *testing.T) {
 	for targets, want := range map[string]int{"db*": 2, "web*": 0} {
 		n := apitest.New()
-		addDailyJob(n, "dump", "22:00", time.Minute, "db1 db2", func(j *saltpeter.Job) { j.Targets = []string{"db*"} })
-		n.AddJob("dump", func(s *saltpeter.JobStatus) {
+		addDailyJob(n, "dump", "22:00", time.Minute, "db1 db2", func(j *model.Job) { j.Targets = []string{"db*"} })
+		n.AddJob("dump", func(s *model.JobStatus) {
 			if targets != "db*" {
-				s.Digest = saltpeter.DigestOf([]byte("edited"))
+				s.Digest = model.DigestOf([]byte("edited"))
 			}
 			s.Job.Schedule.Hour = "22"
 			s.Job.Targets = []string{targets}

@@ -3,10 +3,10 @@ package summary
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/jobparams"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/jobparams"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A planned start is a manual start of a job that a user has requested for a later time. It is pending until it is
@@ -27,7 +27,7 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 	// The start may have become a run.
 	r, ok := s.View.RunByID(id)
 	if !ok || r.PlannedMillis == 0 {
-		return api.PlannedManualStart{}, saltpeter.Errorf(saltpeter.CodeNotFound, "planned start %q not found", id).
+		return api.PlannedManualStart{}, model.Errorf(model.CodeNotFound, "planned start %q not found", id).
 			WithHint("see GET /api/v1/planned-starts; skipped and canceled starts are kept for 24 hours")
 	}
 	return api.PlannedManualStart{
@@ -58,7 +58,7 @@ func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 
 // plannedStartToAPI converts a planned manual start to its API form. For a pending start, it adds warnings about
 // expected problems, such as machines in maintenance.
-func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedManualStart {
+func (s *Summarizer) plannedStartToAPI(p *model.PlannedStart) api.PlannedManualStart {
 	req := &p.Request
 	out := api.PlannedManualStart{
 		ID:         p.ID,
@@ -100,7 +100,7 @@ func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedMan
 
 // collidesWithSchedule reports whether req asks to start its job at a time when the job is already scheduled to start.
 // Times are compared to the second. It always returns false if the job allows overlapping runs.
-func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
+func (s *Summarizer) collidesWithSchedule(req *model.StartRequest) bool {
 	j, ok := s.View.Job(req.Job)
 	if !ok || j.Job.AllowOverlap {
 		return false
@@ -113,28 +113,28 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 
 // predictPlannedStartSkip predicts whether a manual run that is planned for later will be skipped. If so, it returns
 // the reason and an explanation for users. The reason is 0 if the run is expected to happen.
-func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reason saltpeter.SkipReason, cause string) {
+func (s *Summarizer) predictPlannedStartSkip(req *model.StartRequest) (reason model.SkipReason, cause string) {
 	j, ok := s.View.Job(req.Job)
 	if !ok {
-		return saltpeter.SkipChanged, "the job was removed"
+		return model.SkipChanged, "the job was removed"
 	}
 	if problem := jobparams.Check(j.Job, req.Parameters); problem != nil {
-		return saltpeter.SkipChanged, problem.Message
+		return model.SkipChanged, problem.Message
 	}
 
 	// Pauses don't prevent manual starts, but maintenance windows do.
 	for _, w := range s.windows.forJob(req.Job, j.Job.Group) {
 		if !w.Pause && w.ActiveAt(req.At*1000) {
-			return saltpeter.SkipMaintenance, describeBlockingWindow(w)
+			return model.SkipMaintenance, describeBlockingWindow(w)
 		}
 	}
 	return 0, ""
 }
 
 // describeBlockingWindow explains to users that the maintenance window w will prevent a planned start.
-func describeBlockingWindow(w *saltpeter.Window) string {
+func describeBlockingWindow(w *model.Window) string {
 	subject := w.Scope.String() + " " + w.Name
-	if w.Scope == saltpeter.ScopeAll {
+	if w.Scope == model.ScopeAll {
 		subject = "everything"
 	}
 	text := subject + " is in maintenance then"
@@ -146,7 +146,7 @@ func describeBlockingWindow(w *saltpeter.Window) string {
 
 // describeMachinesInMaintenance returns a warning if maintenance will make a planned manual run skip some of the
 // requested machines. The warning names those machines. If there are none, the result is "".
-func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) string {
+func (s *Summarizer) describeMachinesInMaintenance(req *model.StartRequest) string {
 	covered := slices.DeleteFunc(slices.Clone(req.Machines), func(machine string) bool {
 		return s.windows.forMachineAt(machine, req.At*1000) == nil
 	})
@@ -160,8 +160,8 @@ func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) 
 
 // unskippedPlannedStarts returns the manual starts that users have planned for the job, earliest first. It omits those
 // that are expected to be skipped.
-func (s *Summarizer) unskippedPlannedStarts(job string) []saltpeter.PlannedStart {
-	return slices.DeleteFunc(s.View.PlannedStarts(job), func(p saltpeter.PlannedStart) bool {
+func (s *Summarizer) unskippedPlannedStarts(job string) []model.PlannedStart {
+	return slices.DeleteFunc(s.View.PlannedStarts(job), func(p model.PlannedStart) bool {
 		reason, _ := s.predictPlannedStartSkip(&p.Request)
 		return reason != 0
 	})
@@ -189,11 +189,11 @@ func (s *Summarizer) AddPendingStarts(job *api.Job) {
 
 // newNotStartedError returns a not-found error saying that the planned start p has no run. Clients get this error when
 // they use p's ID as a run ID.
-func newNotStartedError(p *saltpeter.PlannedStart) error {
-	err := saltpeter.Errorf(saltpeter.CodeNotFound, "run %s has not started: it is planned for %s",
+func newNotStartedError(p *model.PlannedStart) error {
+	err := model.Errorf(model.CodeNotFound, "run %s has not started: it is planned for %s",
 		p.ID, units.FormatUTC(p.Request.At))
-	if p.State != saltpeter.StartPlanned {
-		err = saltpeter.Errorf(saltpeter.CodeNotFound, "planned start %s has no run: %s", p.ID, p.Text)
+	if p.State != model.StartPlanned {
+		err = model.Errorf(model.CodeNotFound, "planned start %s has no run: %s", p.ID, p.Text)
 	}
 	return err.WithHint("see GET /api/v1/planned-starts/%s", api.PathEscape(p.ID))
 }

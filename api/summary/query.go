@@ -3,7 +3,7 @@ package summary
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // RunQuery selects runs from the history. Run lists, searches and the web pages all use it. A field with its zero value
@@ -20,22 +20,22 @@ type RunQuery struct {
 	// Job is the name of a job. If no current or past job has that name, it is treated as a comma-separated list of
 	// names and patterns.
 	Job   string
-	Group string                        // the name of a job group
-	State func(saltpeter.RunState) bool // selects the runs for whose state it returns true
+	Group string                    // the name of a job group
+	State func(model.RunState) bool // selects the runs for whose state it returns true
 	// Unsuccessful selects the runs that count as failed; see [api.Run.CountsAsFailed].
 	Unsuccessful bool
 	// Machines lists names and patterns. At least one of the run's machines must match.
 	Machines []string
 	// Outcome selects the runs in which it returns true for the state of at least one machine. If Machines is set, only
 	// those machines count.
-	Outcome func(saltpeter.TargetState) bool
-	Causes  []string // what started the run, such as its schedule or a user; see [saltpeter.Run.Cause]
+	Outcome func(model.TargetState) bool
+	Causes  []string // what started the run, such as its schedule or a user; see [model.Run.Cause]
 	Person  string   // the user who started or killed the run
 
 	// base holds further conditions that only this package sets, such as a lowest run number.
-	base saltpeter.RunFilter
+	base model.RunFilter
 	// selects, if not nil, must also accept the run. Only this package sets it.
-	selects func(*saltpeter.Run) bool
+	selects func(*model.Run) bool
 }
 
 // SplitNames splits a comma-separated list of names. It trims spaces and drops empty names.
@@ -62,12 +62,12 @@ const runReadCost = 64
 // To continue, pass the returned number as beforeNum. If yield returned false for a run, that run is visited again.
 // Walk returns 0 at the end of the history.
 func (q *RunQuery) Walk(
-	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+	v View, beforeNum uint64, budget int, yield func(*model.Run, *model.Target) bool,
 ) (next uint64) {
 	// The view applies m.filter. The matcher checks the rest of the query, and adds the cost of each run to m.work.
 	m := q.newMatcher(v)
 	m.filter.Before = beforeNum
-	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+	v.FindRuns(m.filter, func(r *model.Run, t *model.Target) bool {
 		resumeWithThisRun := r.Num + 1 // beforeNum is exclusive
 		if budget > 0 && m.work >= budget*runReadCost {
 			next = resumeWithThisRun
@@ -86,26 +86,26 @@ func (q *RunQuery) Walk(
 }
 
 // MatchesRun reports whether r matches the query.
-func (q *RunQuery) MatchesRun(v View, r *saltpeter.Run) bool {
+func (q *RunQuery) MatchesRun(v View, r *model.Run) bool {
 	m := q.newMatcher(v)
 	return m.filter.Passes(r) && m.matchesRemainingConditions(r, nil)
 }
 
 // MatchesMachine reports whether a machine's name matches q.Machines and its state matches q.Outcome.
-func (q *RunQuery) MatchesMachine(machine string, state saltpeter.TargetState) bool {
+func (q *RunQuery) MatchesMachine(machine string, state model.TargetState) bool {
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
 // findNewestRun returns the newest run that matches f, or nil if there is none. It ignores f.Before.
-func findNewestRun(v View, f saltpeter.RunFilter) *saltpeter.Run {
+func findNewestRun(v View, f model.RunFilter) *model.Run {
 	return newestRunBeforeNumber(v, f, fromNewestRun)
 }
 
 // newestRunBeforeNumber returns the newest run that matches the filter and has a number below beforeNum, or nil if
 // there is none. If beforeNum is 0, any number matches. The filter's own Before field is ignored.
-func newestRunBeforeNumber(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
+func newestRunBeforeNumber(v View, f model.RunFilter, beforeNum uint64) (found *model.Run) {
 	f.Before = beforeNum
-	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	v.FindRuns(f, func(r *model.Run, _ *model.Target) bool {
 		found = r
 		return false
 	})
@@ -115,7 +115,7 @@ func newestRunBeforeNumber(v View, f saltpeter.RunFilter, beforeNum uint64) (fou
 // matchesAnyPattern reports whether the name equals or matches one of the patterns. An empty list matches every name.
 func matchesAnyPattern(patterns []string, name string) bool {
 	for _, p := range patterns {
-		if p == name || saltpeter.MatchPattern(p, name) {
+		if p == name || model.MatchPattern(p, name) {
 			return true
 		}
 	}
@@ -124,9 +124,9 @@ func matchesAnyPattern(patterns []string, name string) bool {
 
 // indexedFilter returns a filter with only the query's cheap conditions, such as the job name and the time range. With
 // this filter, a View can find the matching runs without scanning all runs.
-func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
+func (q *RunQuery) indexedFilter(v View) model.RunFilter {
 	singleJob := q.newMatcher(v).filter.Job // empty if q.Job is a list or a pattern
-	return saltpeter.RunFilter{
+	return model.RunFilter{
 		Job:               singleJob,
 		SinceMillis:       q.SinceMillis,
 		UntilMillis:       q.UntilMillis,
@@ -137,7 +137,7 @@ func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 
 // singleMachine returns the machine's name if the query names exactly one machine. Otherwise it returns "".
 func (q *RunQuery) singleMachine() string {
-	if len(q.Machines) == 1 && !saltpeter.IsPattern(q.Machines[0]) {
+	if len(q.Machines) == 1 && !model.IsPattern(q.Machines[0]) {
 		return q.Machines[0]
 	}
 	return ""

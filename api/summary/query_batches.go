@@ -3,7 +3,7 @@ package summary
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runsPerWalkStep is the size of one batch in a walk through the run history. The walk checks its deadline between
@@ -13,7 +13,7 @@ const runsPerWalkStep = 20_000
 // walkWithDeadline is like [RunQuery.Walk], but is limited by a deadline instead of a budget. It reads the history in
 // batches, and always reads the first batch, even if the deadline has passed.
 func (q RunQuery) walkWithDeadline(
-	v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+	v View, before uint64, deadline time.Time, yield func(*model.Run, *model.Target) bool,
 ) (next uint64) {
 	// A batch ends early once it has done as much work as reading this many runs in full.
 	const batchBudget = runsPerWalkStep / 4
@@ -37,7 +37,7 @@ func (q RunQuery) walkWithDeadline(
 		q.base.Lowest = lowest
 
 		stopped := false
-		next = q.Walk(v, newest.Num+1, batchBudget, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+		next = q.Walk(v, newest.Num+1, batchBudget, func(r *model.Run, t *model.Target) bool {
 			stopped = !yield(r, t)
 			return !stopped
 		})
@@ -51,7 +51,7 @@ func (q RunQuery) walkWithDeadline(
 // walkOneBatch is like [RunQuery.Walk], but stops after examining one batch of about runsPerWalkStep runs. It therefore
 // returns quickly even if few runs match.
 func (q RunQuery) walkOneBatch(
-	v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+	v View, before uint64, yield func(*model.Run, *model.Target) bool,
 ) (next uint64) {
 	var expiredDeadline time.Time
 	return q.walkWithDeadline(v, before, expiredDeadline, yield)

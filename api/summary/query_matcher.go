@@ -3,10 +3,10 @@ package summary
 import (
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// A [RunQuery] is evaluated in two steps. A View first finds the runs that pass a [saltpeter.RunFilter], which can
+// A [RunQuery] is evaluated in two steps. A View first finds the runs that pass a [model.RunFilter], which can
 // express most of the query. A runMatcher then checks the remaining conditions, and counts the work done, so that a
 // long walk through the history can stop in time.
 
@@ -14,8 +14,8 @@ import (
 type runMatcher struct {
 	*RunQuery
 	view   View
-	filter saltpeter.RunFilter // the part of the query that the view evaluates
-	work   int                 // the work done so far; reading one machine's result counts as 1
+	filter model.RunFilter // the part of the query that the view evaluates
+	work   int             // the work done so far; reading one machine's result counts as 1
 }
 
 // newMatcher returns a matcher that tests the runs in v against the query.
@@ -32,14 +32,14 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 
 	m.filter.State = q.State
 	if q.Unsuccessful {
-		m.filter.State = func(state saltpeter.RunState) bool {
-			isUnsuccessful := state.Final() && state != saltpeter.RunOK
+		m.filter.State = func(state model.RunState) bool {
+			isUnsuccessful := state.Final() && state != model.RunOK
 			return isUnsuccessful && (q.State == nil || q.State(state))
 		}
 	}
 
 	// The name of a job may itself look like a list or a pattern. It then selects only that job.
-	isPlainName := !saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")
+	isPlainName := !model.IsPattern(q.Job) && !strings.Contains(q.Job, ",")
 	if isPlainName || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job
 	} else {
@@ -54,7 +54,7 @@ func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
 	if q.Outcome == nil {
 		return false
 	}
-	for _, state := range saltpeter.TargetStates() {
+	for _, state := range model.TargetStates() {
 		if q.Outcome(state) && !state.IsUnsuccessful() {
 			return false
 		}
@@ -65,7 +65,7 @@ func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
 // hasOrHadJob reports whether a job with this name is configured, or has runs in the history.
 func hasOrHadJob(v View, name string) bool {
 	_, found := v.Job(name)
-	v.RunsOfJob(name, fromNewestRun, func(*saltpeter.Run) bool {
+	v.RunsOfJob(name, fromNewestRun, func(*model.Run) bool {
 		found = true
 		return false
 	})
@@ -93,7 +93,7 @@ func newJobListPredicate(list string) func(job string) bool {
 // conditions, such as Machines and Outcome.
 //
 // t may be nil. If the query names a single machine, pass that machine's state as t to save a lookup.
-func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
+func (m *runMatcher) matchesRemainingConditions(r *model.Run, t *model.Target) bool {
 	m.work += runReadCost
 	if t != nil {
 		// To find t, the view had to pass over the run's other machines.
@@ -120,8 +120,8 @@ func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.T
 }
 
 // hasMatchingMachine reports whether one of r's machines matches both the Machines and the Outcome of the query.
-func (m *runMatcher) hasMatchingMachine(r *saltpeter.Run) (found bool) {
-	m.view.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+func (m *runMatcher) hasMatchingMachine(r *model.Run) (found bool) {
+	m.view.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
 		m.work += len(m.Machines)
 		found = m.MatchesMachine(machine, state)
 		return !found
@@ -130,7 +130,7 @@ func (m *runMatcher) hasMatchingMachine(r *saltpeter.Run) (found bool) {
 }
 
 // wasRetriedInPeriod reports whether r was retried before the end of the query's period.
-func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
+func (m *runMatcher) wasRetriedInPeriod(r *model.Run) bool {
 	if r.Attempt == nil || r.Attempt.Next == "" {
 		return false
 	}
@@ -142,9 +142,9 @@ func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
 }
 
 // hasMachineInState reports whether wanted returns true for the state of at least one machine in r.
-func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
+func hasMachineInState(r *model.Run, wanted func(model.TargetState) bool) bool {
 	for state, n := range r.Counts {
-		if n > 0 && wanted(saltpeter.TargetState(state)) {
+		if n > 0 && wanted(model.TargetState(state)) {
 			return true
 		}
 	}

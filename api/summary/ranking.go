@@ -3,9 +3,9 @@ package summary
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // A ranking finds the machines that are most likely to be broken. If a run fails everywhere, the job is probably at
@@ -46,7 +46,7 @@ type machineFailureRanker struct {
 	budget int
 	// shouldCount reports whether a failure counts against its machine. It may return false only for the state
 	// NotStarted, because findFailedMachines doesn't call it for runs without that state.
-	shouldCount func(*saltpeter.Target) bool
+	shouldCount func(*model.Target) bool
 	// cache is optional. It must be nil if the query has an Outcome condition, because it holds all kinds of failures.
 	cache *failedMachineCache
 	// deadline is the time after which the ranking stops at the first large run that is not in the cache. The zero time
@@ -58,7 +58,7 @@ type machineFailureRanker struct {
 // runs out of time or exceeds m.budget, it ignores the older runs and sets CutAt in the ranking.
 func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	failedRuns := q
-	failedRuns.Outcome = func(s saltpeter.TargetState) bool {
+	failedRuns.Outcome = func(s model.TargetState) bool {
 		return s.IsUnsuccessful() && (q.Outcome == nil || q.Outcome(s))
 	}
 	if q.singleMachine() == "" {
@@ -68,14 +68,14 @@ func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	workLeft := m.budget
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	// Walk passes a target only if the query names a single machine. It is that machine's result in r.
-	countRun := func(r *saltpeter.Run, onlyTarget *saltpeter.Target) bool {
+	countRun := func(r *model.Run, onlyTarget *model.Target) bool {
 		if workLeft <= 0 || m.isTooLateToRead(r) {
 			return false
 		}
 		workLeft -= workPerRun + r.Counts.Total()
 		counter.beginRun(r)
 		if onlyTarget == nil {
-			isFailure := func(s saltpeter.TargetState) bool { return failedRuns.Outcome(s) && isMachineFailure(r, s) }
+			isFailure := func(s model.TargetState) bool { return failedRuns.Outcome(s) && isMachineFailure(r, s) }
 			workLeft -= m.countFailedMachines(&counter, r, isFailure, q.Machines)
 		} else if m.shouldCount(onlyTarget) && isMachineFailure(r, onlyTarget.State) {
 			counter.addFailure(onlyTarget.Machine)
@@ -99,9 +99,9 @@ func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 // countFailedMachines finds the machines that failed in the run, and adds those that match the name patterns to the
 // counter. It returns an estimate of the work that it did.
 func (m machineFailureRanker) countFailedMachines(
-	counter *failureCounter, r *saltpeter.Run, isFailure func(saltpeter.TargetState) bool, patterns []string,
+	counter *failureCounter, r *model.Run, isFailure func(model.TargetState) bool, patterns []string,
 ) (work int) {
-	if r.Counts[saltpeter.NotStarted] > 0 {
+	if r.Counts[model.NotStarted] > 0 {
 		work += r.Counts.Total() * workPerFailure // findFailedMachines is slower for such a run
 	}
 	m.findFailedMachines(r, isFailure, func(machine string) {
@@ -115,24 +115,24 @@ func (m machineFailureRanker) countFailedMachines(
 
 // isMachineFailure reports whether lists of failures include a machine with state s in r. They include a killed one if
 // it counts against the run, and an unreachable one even if the run ignores it.
-func isMachineFailure(r *saltpeter.Run, s saltpeter.TargetState) bool {
-	return r.CountsAsFailure(s) || s == saltpeter.Unreachable
+func isMachineFailure(r *model.Run, s model.TargetState) bool {
+	return r.CountsAsFailure(s) || s == model.Unreachable
 }
 
 // countsAgainstMachine reports whether t's failure should be blamed on its machine. It returns false in two cases:
 //   - The run was stopped before the command started.
 //   - A user requested a machine outside the job's targets, so the name may be a typo.
-func countsAgainstMachine(t *saltpeter.Target) bool {
+func countsAgainstMachine(t *model.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
 // findFailedMachines calls yield for each machine that failed in the given run, unless the machine is not to blame.
 func (m machineFailureRanker) findFailedMachines(
-	r *saltpeter.Run, isFailure func(saltpeter.TargetState) bool, yield func(machine string),
+	r *model.Run, isFailure func(model.TargetState) bool, yield func(machine string),
 ) {
-	if r.Counts[saltpeter.NotStarted] > 0 {
+	if r.Counts[model.NotStarted] > 0 {
 		// A machine that never started the command may not be at fault. Deciding that takes the result's details.
-		findTargetsInState(m.view, r.Num, isFailure, func(t saltpeter.Target) bool {
+		findTargetsInState(m.view, r.Num, isFailure, func(t model.Target) bool {
 			if m.shouldCount(&t) {
 				yield(t.Machine)
 			}
@@ -153,7 +153,7 @@ func (m machineFailureRanker) findFailedMachines(
 
 // isTooLateToRead reports whether the ranker's deadline has passed and the given run would be slow to read. Only large
 // runs that are missing from the cache count as slow.
-func (m machineFailureRanker) isTooLateToRead(r *saltpeter.Run) bool {
+func (m machineFailureRanker) isTooLateToRead(r *model.Run) bool {
 	if m.deadline.IsZero() || !shouldCacheFailedMachines(r) {
 		return false
 	}

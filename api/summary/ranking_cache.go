@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cache"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // failedMachineCache caches the names of the failed machines for each large run. The machine list ranks machines
@@ -37,14 +37,14 @@ const (
 // prefetchFailedMachinesLoop fills the failedMachineCache until ctx ends. Without it, the first request for the list of
 // machines would have to read a week of results.
 func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
-	var prefetched saltpeter.Run // the newest run at the previous prefetch
+	var prefetched model.Run // the newest run at the previous prefetch
 	for sleep.UntilNextPoll(ctx, prefetchInterval) {
 		view, err := s.Node.Read(ctx, allowStale)
 		if err != nil {
 			continue // requests will get the same error, and report it
 		}
 
-		newest := findNewestRun(view, saltpeter.RunFilter{})
+		newest := findNewestRun(view, model.RunFilter{})
 		if newest == nil {
 			continue
 		}
@@ -65,7 +65,7 @@ func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork // reading one machine's result costs 1
 	maxRuns := budget / workPerRun
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
-	q.Walk(view, fromNewestRun, maxRuns, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	q.Walk(view, fromNewestRun, maxRuns, func(r *model.Run, _ *model.Target) bool {
 		if shouldCacheFailedMachines(r) {
 			loadFailedMachines(s.failedMachines, view, r) // fills the cache
 		}
@@ -75,27 +75,27 @@ func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 }
 
 // shouldCacheFailedMachines reports whether the names of r's failed machines belong in a failedMachineCache.
-func shouldCacheFailedMachines(r *saltpeter.Run) bool {
+func shouldCacheFailedMachines(r *model.Run) bool {
 	// The results of an unfinished run still change. For a machine that never started the command, a ranking needs more
 	// than the name.
-	if !r.State.Final() || r.Counts[saltpeter.NotStarted] > 0 {
+	if !r.State.Final() || r.Counts[model.NotStarted] > 0 {
 		return false
 	}
 
 	// A small run is cheap to read, and a long list of names would take too much memory.
-	unsuccessful := r.Counts.Total() - int(r.Counts[saltpeter.OK])
+	unsuccessful := r.Counts.Total() - int(r.Counts[model.OK])
 	return r.Counts.Total() >= minCachedRunSize && unsuccessful <= maxCachedFailures
 }
 
 // loadFailedMachines returns the machines on which r failed. It takes them from the cache c, or else reads them from
 // view and adds them to c.
-func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []string {
+func loadFailedMachines(c *failedMachineCache, view View, r *model.Run) []string {
 	key := runResultsCacheKeyOf(r)
 	if names, ok := c.Get(key); ok {
 		return names
 	}
 	var names []string
-	isFailure := func(s saltpeter.TargetState) bool { return isMachineFailure(r, s) }
+	isFailure := func(s model.TargetState) bool { return isMachineFailure(r, s) }
 	view.FindOutcomes(r.Num, isFailure, func(machine string) { names = append(names, machine) })
 	return c.Add(key, names)
 }

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file counts the failures for a ranking of machines. A failure is isolated if the run succeeded on nearly all
@@ -43,7 +43,7 @@ type machineFailureCounts struct {
 type jobFailuresOnMachine struct{ job, failed, isolated, newestRun int32 }
 
 // beginRun makes r the current run. Later calls to addFailure count failures in r.
-func (c *failureCounter) beginRun(r *saltpeter.Run) {
+func (c *failureCounter) beginRun(r *model.Run) {
 	job, known := c.jobIDs[r.Job]
 	if !known {
 		job = int32(len(c.jobIDs))
@@ -56,9 +56,9 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 
 // hasIsolatedFailures reports whether a failed run succeeded on almost all of its machines, meaning at least 90%.
 // Skipped machines don't count toward the total, and neither does the first failed machine.
-func hasIsolatedFailures(r *saltpeter.Run) bool {
+func hasIsolatedFailures(r *model.Run) bool {
 	others := r.Counts.Total() - r.Counts.Skipped() - 1
-	succeeded := int(r.Counts[saltpeter.OK])
+	succeeded := int(r.Counts[model.OK])
 	return others > 0 && 10*succeeded >= 9*others
 }
 

@@ -3,15 +3,15 @@ package summary
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
-var rebootStepNames = map[saltpeter.RebootStep]string{
-	saltpeter.StepIf: "if", saltpeter.StepReboot: "command", saltpeter.StepBoot: "boot", saltpeter.StepCheck: "check",
+var rebootStepNames = map[model.RebootStep]string{
+	model.StepIf: "if", model.StepReboot: "command", model.StepBoot: "boot", model.StepCheck: "check",
 }
 
-func rebootToAPI(r *saltpeter.Reboot) *api.Reboot {
+func rebootToAPI(r *model.Reboot) *api.Reboot {
 	if r == nil {
 		return nil
 	}
@@ -19,8 +19,8 @@ func rebootToAPI(r *saltpeter.Reboot) *api.Reboot {
 }
 
 // rebootingOf converts a machine's progress, which may be nil. It returns nil while the job's own command runs.
-func rebootingOf(p *saltpeter.RebootProgress) *api.Rebooting {
-	if p == nil || p.Step == saltpeter.StepCommand {
+func rebootingOf(p *model.RebootProgress) *api.Rebooting {
+	if p == nil || p.Step == model.StepCommand {
 		return nil
 	}
 	return &api.Rebooting{
@@ -28,7 +28,7 @@ func rebootingOf(p *saltpeter.RebootProgress) *api.Rebooting {
 	}
 }
 
-func rebootingMachinesOf(r *saltpeter.Run) (machines []api.Rebooting) {
+func rebootingMachinesOf(r *model.Run) (machines []api.Rebooting) {
 	for _, p := range r.Reboots {
 		if machine := rebootingOf(p); machine != nil {
 			machines = append(machines, *machine)
@@ -40,7 +40,7 @@ func rebootingMachinesOf(r *saltpeter.Run) (machines []api.Rebooting) {
 // rebootingMachines returns the machines that any run is rebooting, keyed by name.
 func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 	byName := map[string]*api.Rebooting{}
-	s.View.Unfinished(func(r *saltpeter.Run) bool {
+	s.View.Unfinished(func(r *model.Run) bool {
 		for _, machine := range rebootingMachinesOf(r) {
 			byName[machine.Machine] = &machine
 		}
@@ -50,12 +50,12 @@ func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 }
 
 // stopsRollout reports whether r reboots machines, and one of the windows stops it.
-func (s *Summarizer) stopsRollout(r *saltpeter.Run, windows []saltpeter.Window) bool {
+func (s *Summarizer) stopsRollout(r *model.Run, windows []model.Window) bool {
 	if !s.View.StopsRollouts() {
 		return false
 	}
 	job, ok := s.View.Definition(r.Digest)
-	return ok && job.Reboot != nil && slices.ContainsFunc(windows, func(w saltpeter.Window) bool {
+	return ok && job.Reboot != nil && slices.ContainsFunc(windows, func(w model.Window) bool {
 		return !w.Pause && w.CoversJob(r.Job, r.Group)
 	})
 }

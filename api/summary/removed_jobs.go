@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // RemovedJob is a job that is no longer in the configuration, but still has runs in the history. The old name of a
@@ -24,15 +24,15 @@ func RemovedJobs(v View) (jobs []RemovedJob) {
 }
 
 // IsRemovedJob reports whether the named job was removed from the configuration but still has runs or skipped starts.
-// One-off commands are recorded under the name saltpeter.ExecJob, but their runs do not make it a removed job.
+// One-off commands are recorded under the name model.ExecJob, but their runs do not make it a removed job.
 func IsRemovedJob(v View, name string) (removed bool) {
 	if _, isActive := v.Job(name); isActive {
 		return false
 	}
 	const minRecords = 1
 	removed = len(v.LastSkips(name, farFuture, minRecords)) > 0
-	v.RunsOfJob(name, fromNewestRun, func(r *saltpeter.Run) bool {
-		removed = r.Cause != saltpeter.CauseExec
+	v.RunsOfJob(name, fromNewestRun, func(r *model.Run) bool {
+		removed = r.Cause != model.CauseExec
 		return false // the newest run decides
 	})
 	return removed
@@ -42,7 +42,7 @@ func IsRemovedJob(v View, name string) (removed bool) {
 // for example because the job was removed.
 func newPlaceholderJob(name, group string) *jobWithHistory {
 	return &jobWithHistory{
-		JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: name, Group: group, OneOff: true}},
+		JobStatus: model.JobStatus{Job: &model.Job{Name: name, Group: group, OneOff: true}},
 		history:   &index.Job{},
 	}
 }
@@ -51,7 +51,7 @@ func newPlaceholderJob(name, group string) *jobWithHistory {
 // period. If group is not empty, it considers only the jobs of that group.
 func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
 	for _, j := range RemovedJobs(s.View) {
-		if j.Name == saltpeter.ExecJob {
+		if j.Name == model.ExecJob {
 			continue // placeholderJobForExecRuns already represents the runs with this job name
 		}
 		if group != allGroups && j.Group != group {
@@ -63,7 +63,7 @@ func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Ti
 		}
 
 		// UntilMillis is exclusive, but the period includes its end.
-		filter := saltpeter.RunFilter{Job: j.Name, ActiveSinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
+		filter := model.RunFilter{Job: j.Name, ActiveSinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
 		if job.Skipped > 0 || findNewestRun(s.View, filter) != nil {
 			jobs = append(jobs, job)
 		}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestTimelineKeepsSkippedStartsOfRemovedJob(t *testing.T) {
@@ -15,7 +15,7 @@ func TestTimelineKeepsSkippedStartsOfRemovedJob(t *testing.T) {
 		n.AddJob("sync", nil)
 		addFinishedRun(n, "sync", runAge, []string{"a"})
 		last := n.Now().Add(-time.Minute).Unix()
-		n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: last - 120, Last: last, Count: 3})
+		n.AddSkips("sync", model.Skip{Reason: model.SkipMissed, First: last - 120, Last: last, Count: 3})
 		n.RemoveJob("sync")
 		got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-24*time.Hour), n.Now(), summary.JobFilter{})
 		if err != nil || got.Skipped != 3 || len(got.Events) != 1 || got.Events[0].N != 3 {

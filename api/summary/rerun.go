@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A rerun starts a job again on the machines where it failed, with the parameters of the failed run. That can do harm.
@@ -47,7 +47,7 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 }
 
 // findParameterConflict returns why the last run's parameters may be wrong for one of the failing machines, or "".
-func findParameterConflict(v View, last *saltpeter.Run, machines []string, open openFailures) string {
+func findParameterConflict(v View, last *model.Run, machines []string, open openFailures) string {
 	for _, machine := range machines {
 		r, ok := v.Run(open.find(machine).Run)
 		if !ok {
@@ -63,8 +63,8 @@ func findParameterConflict(v View, last *saltpeter.Run, machines []string, open 
 // CheckRerun helps a user decide whether to repeat the run r on the machines where it failed or was killed. It reports
 // what has changed since that run, such as newer results on those machines. It returns nil if r is unfinished or has no
 // such machines.
-func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
-	allOKOrSkipped := int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total()
+func (s *Summarizer) CheckRerun(r *model.Run) *api.RerunCheck {
+	allOKOrSkipped := int(r.Counts[model.OK])+r.Counts.Skipped() == r.Counts.Total()
 	if !r.State.Final() || allOKOrSkipped {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 		InMaintenance: s.MachinesInMaintenanceAt(r.Job, machines, api.TimeOf(s.Now)),
 	}
 	if job, ok := s.View.Job(r.Job); ok {
-		isActiveMaintenance := func(w *saltpeter.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) }
+		isActiveMaintenance := func(w *model.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) }
 		check.JobFailing = job.HasFailed()
 		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group), isActiveMaintenance)
 		check.TargetsChanged = !s.targetsUnchangedSince(r, &job)
@@ -90,7 +90,7 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 
 // warnAboutNewerResults adds a warning to the RerunCheck if repeating the run r may be a mistake. It warns if a newer
 // run of the job has succeeded on one of the given machines, or has used different parameters on one of them.
-func (s *Summarizer) warnAboutNewerResults(check *api.RerunCheck, r *saltpeter.Run, machines []string) {
+func (s *Summarizer) warnAboutNewerResults(check *api.RerunCheck, r *model.Run, machines []string) {
 	latest := findNewerResults(s.View, r, machines)
 
 	// Keep the first result of each kind, as an example for the warning.
@@ -100,7 +100,7 @@ func (s *Summarizer) warnAboutNewerResults(check *api.RerunCheck, r *saltpeter.R
 		if !ok {
 			continue
 		}
-		if result.state == saltpeter.OK {
+		if result.state == model.OK {
 			check.Succeeded++
 			success = cmp.Or(success, result)
 		}
@@ -146,8 +146,8 @@ func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *l
 // latestMachineResult holds a machine's most recent result for a job, and the run that produced the result.
 type latestMachineResult struct {
 	machine string
-	state   saltpeter.TargetState
-	run     *saltpeter.Run
+	state   model.TargetState
+	run     *model.Run
 }
 
 // maxNewerRuns limits how many runs findNewerResults reads.
@@ -155,17 +155,17 @@ const maxNewerRuns = 10
 
 // findNewerResults returns the newest result that the job's command has had since the run failed, on each of the given
 // machines that has one.
-func findNewerResults(v View, failed *saltpeter.Run, machines []string) map[string]*latestMachineResult {
+func findNewerResults(v View, failed *model.Run, machines []string) map[string]*latestMachineResult {
 	pending := sets.Of(machines)
 
 	latest := map[string]*latestMachineResult{}
 	runsRead := 0
-	v.RunsOfJob(failed.Job, fromNewestRun, func(r *saltpeter.Run) bool {
+	v.RunsOfJob(failed.Job, fromNewestRun, func(r *model.Run) bool {
 		if r.Num <= failed.Num {
 			return false
 		}
-		v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-			mayHaveRun := !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
+		v.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
+			mayHaveRun := !state.IsSkipped() && state != model.NotStarted && state != model.Unreachable
 			if pending[machine] && mayHaveRun {
 				delete(pending, machine)
 				latest[machine] = &latestMachineResult{machine, state, r}

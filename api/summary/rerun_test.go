@@ -5,21 +5,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestRerunKeepsNumberOfTargets(t *testing.T) {
 	for numberOfTargets, want := range [][]string{{"a", "b", "c"}, {"c"}, {"c", "a"}} {
 		n := apitest.New()
 		n.UseRules5() // newer rules keep only the last run's failures of such a job
-		n.AddJob("backup", func(j *saltpeter.JobStatus) {
+		n.AddJob("backup", func(j *model.JobStatus) {
 			j.Job.NumberOfTargets = numberOfTargets
 			j.FailsOn = []string{"a", "b", "c"}
 		})
 		run := n.AddRun("backup", n.Now().Add(-time.Hour), "c")
-		n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
+		n.UpdateTarget(run.Num, 0, func(t *model.Target) { t.State = model.Failed })
 		view, err := n.Read(t.Context(), false)
 		if err != nil {
 			t.Fatal(err)

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/departures"
-	"github.com/syscollective/saltpeter/internal/settingsview"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/departures"
+	"github.com/syscollective/saltpeter/internal/model/settingsview"
 )
 
 // Limits on the details that are reported about a run's machines.
@@ -57,7 +57,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if err != nil {
 		return out, err
 	}
-	if r.Cause != saltpeter.CauseExec { // one-off commands differ, so they have no usual duration
+	if r.Cause != model.CauseExec { // one-off commands differ, so they have no usual duration
 		out.UsualMillis = history.Usual.Milliseconds()
 	}
 
@@ -71,7 +71,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	grouper := machineGrouper{
 		lastLines:      s.newLastOutputLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
-		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
+		compareRunning: r.Counts[model.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
 		appliesStates:  appliesSaltStates(r),
 		isMasked:       r.Command == settingsview.Mask,
@@ -86,7 +86,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 }
 
 // countOtherActiveRuns returns the number of the job's active runs, not counting r.
-func countOtherActiveRuns(j *saltpeter.JobStatus, r *saltpeter.Run) int {
+func countOtherActiveRuns(j *model.JobStatus, r *model.Run) int {
 	// A finished run is still active while it has machines that were assumed lost but have reconnected (Backs).
 	isActive := !r.State.Final() || r.Backs > 0
 	if isActive {
@@ -108,7 +108,7 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 		return nil, err
 	}
 	if !reference.State.IsUnsuccessful() {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
+		return nil, model.Errorf(model.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
 
 	deadline := time.Now().Add(sameGroupTimeout)
@@ -118,7 +118,7 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 		groups:        map[machineGroupKey]*machineGroup{},
 	}
 	err = grouper.filterBy(ctx, s, query, func() {
-		s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
+		s.View.TargetsOf(r.Num, fromFirstTarget, func(t model.Target) bool {
 			if t.State == reference.State && grouper.matchesQuery(&t, query, deadline) {
 				grouper.addTarget(&t)
 			}
@@ -132,21 +132,21 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 
 	// Without all of the output, the grouping can't be trusted.
 	if r.OutputDropped {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of run %s is no longer stored", r.ID).
+		return nil, model.Errorf(model.CodeUnavailable, "the output of run %s is no longer stored", r.ID).
 			WithHint("start it on all machines that failed")
 	}
 	if grouper.unread > 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).
+		return nil, model.Errorf(model.CodeUnavailable, "this node can't read the output of run %s", r.ID).
 			WithHint("try again, or start it on all machines that failed")
 	}
 	return names, nil
 }
 
 // Target returns the state of one machine in the run with the given ID.
-func (s *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
+func (s *Summarizer) Target(run, machine string) (model.Target, error) {
 	r, err := FindRun(s.View, run)
 	if err != nil {
-		return saltpeter.Target{}, err
+		return model.Target{}, err
 	}
 	return FindMachine(s.View, r, machine)
 }
@@ -163,7 +163,7 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 // FullRun converts a run to its API form, like [RunOf], but with these extra details:
 //   - The machines that missed the run and may still run the job late.
 //   - The original request, if the run is a one-off command.
-func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
+func (s *Summarizer) FullRun(r *model.Run) api.Run {
 	out := runToAPIWithJobChanges(s.View, r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)
 	out.Exec = ExecRequestOf(s.View, r)

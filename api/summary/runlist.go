@@ -3,8 +3,8 @@ package summary
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ListRuns returns one page of the runs that match q, newest first. The limit argument is the page size, and budget is
@@ -26,7 +26,7 @@ func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	end.Before = search.walkWithDeadline(s.View, search.Before, deadline, page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {
-		newestUnread := newestRunBeforeNumber(s.View, saltpeter.RunFilter{}, end.Before)
+		newestUnread := newestRunBeforeNumber(s.View, model.RunFilter{}, end.Before)
 		end.Reached = api.Time(newestUnread.ClaimedMillis)
 	}
 	return page.runs, end
@@ -45,7 +45,7 @@ func newRunPage(v View, limit int) *runPage {
 
 // add appends the run r to the page, or returns false if the page is full. If t is not nil, the new entry also shows
 // that machine's result.
-func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
+func (p *runPage) add(r *model.Run, t *model.Target) bool {
 	if len(p.runs) == p.limit {
 		return false
 	}

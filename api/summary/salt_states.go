@@ -3,11 +3,11 @@ package summary
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/saltstate"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
+	"github.com/syscollective/saltpeter/internal/text/grep"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // A Salt state is one item of a machine's desired configuration, such as a file or a package. A job that applies states
@@ -58,7 +58,7 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	const keepScanning = true
 	scanner := runOutputScanner[runSaltStates]{
 		onLine: collector.addLine,
-		onRun: func(r *saltpeter.Run, states *runSaltStates) bool {
+		onRun: func(r *model.Run, states *runSaltStates) bool {
 			collector.addRun(r, states)
 			return keepScanning
 		},
@@ -80,18 +80,18 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 }
 
 // limitToRun narrows the search to the given run.
-func (s *SaltStateSearch) limitToRun(run *saltpeter.Run) {
+func (s *SaltStateSearch) limitToRun(run *model.Run) {
 	s.Job = run.Job
 	s.SinceMillis = run.ClaimedMillis
 	s.UntilMillis = run.ClaimedMillis + 1
-	s.selects = func(r *saltpeter.Run) bool { return r.Num == run.Num }
+	s.selects = func(r *model.Run) bool { return r.Num == run.Num }
 }
 
 // newSaltStateRunPredicate returns a function that reports whether a run applies Salt states. The function caches its
 // answer for each job definition.
-func (s *Summarizer) newSaltStateRunPredicate() func(*saltpeter.Run) bool {
-	known := map[saltpeter.Digest]bool{}
-	return func(r *saltpeter.Run) bool {
+func (s *Summarizer) newSaltStateRunPredicate() func(*model.Run) bool {
+	known := map[model.Digest]bool{}
+	return func(r *model.Run) bool {
 		appliesStates, ok := known[r.Digest]
 		if ok {
 			return appliesStates

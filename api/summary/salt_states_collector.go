@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
+	"github.com/syscollective/saltpeter/internal/text/failure"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // A job that applies Salt states prints a line for each state that changed or failed, such as
@@ -59,7 +59,7 @@ func (a *saltStateAggregate) markSeveralCauses() {
 // addLine parses one line of a machine's output. If the line holds the result of a Salt state, addLine adds that result
 // to the given map. It reports whether the map gained a new entry.
 func (c *saltStateCollector) addLine(
-	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
+	states *runSaltStates, r *model.Run, t *model.Target, output *grep.MatchedLine,
 ) bool {
 	c.truncated = c.truncated || t.LeftOut > 0
 	line, ok := saltstate.ParseSummaryLine(string(output.Text))
@@ -67,7 +67,7 @@ func (c *saltStateCollector) addLine(
 		return false
 	}
 
-	if t.State != saltpeter.OK {
+	if t.State != model.OK {
 		if c.answeredByRun[r.Num] == nil {
 			c.answeredByRun[r.Num] = new(bitSet)
 		}
@@ -127,7 +127,7 @@ func (c *saltStateCollector) matchesSearch(key saltStateKey) bool {
 }
 
 // addRun merges the Salt state results of the run r into the totals of all runs.
-func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) {
+func (c *saltStateCollector) addRun(r *model.Run, states *runSaltStates) {
 	for key, inRun := range *states {
 		total, known := c.byKey[key]
 		if !known {

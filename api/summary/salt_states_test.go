@@ -7,16 +7,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSaltStates(t *testing.T) {
 	n := apitest.New()
 	older, _ := n.AddStateRuns()
-	n.AddJob("other", func(*saltpeter.JobStatus) {})
+	n.AddJob("other", func(*model.JobStatus) {})
 	other := n.AddRun("other", n.Now(), "web-1")
 	n.AppendOutput(other.Num, 0, []byte("changed file.managed not-a-state-job\n"))
 	const (
@@ -83,12 +83,12 @@ func TestSaltStatesListMachinesWithoutAnswer(t *testing.T) {
 	for i := range 4 {
 		n.StartTarget(run.Num, i)
 	}
-	n.FinishTarget(run.Num, 0, saltpeter.Lost, 253)
-	n.FinishTarget(run.Num, 1, saltpeter.Failed, 137)
-	n.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.Text = "it rebooted" })
+	n.FinishTarget(run.Num, 0, model.Lost, 253)
+	n.FinishTarget(run.Num, 1, model.Failed, 137)
+	n.UpdateTarget(run.Num, 1, func(t *model.Target) { t.Text = "it rebooted" })
 	n.AppendOutput(run.Num, 2, []byte("failed x.y a\n"))
-	n.FinishTarget(run.Num, 2, saltpeter.Failed, 2)
-	n.FinishTarget(run.Num, 4, saltpeter.Killed, 143)
+	n.FinishTarget(run.Num, 2, model.Failed, 2)
+	n.FinishTarget(run.Num, 4, model.Killed, 143)
 	const (
 		rebooted = "[rebooted] no answer from Salt: failed with 137 (it rebooted)"
 		lost     = "[lost] no answer from Salt: lost"
@@ -122,7 +122,7 @@ func TestSaltStatesReportHistoryStartOnlyAfterDeletion(t *testing.T) {
 			n.SetNewCluster()
 		}
 		n.AddStateRuns()
-		n.AddJob("new", func(s *saltpeter.JobStatus) { s.Trimmed = isTrimmed })
+		n.AddJob("new", func(s *model.JobStatus) { s.Trimmed = isTrimmed })
 		n.AddRun("new", n.Now(), "web-1")
 		var search summary.SaltStateSearch
 		search.Job = "new"

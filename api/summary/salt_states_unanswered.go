@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 )
 
 // A job that applies Salt states prints their results only when Salt has answered. If the command dies before that, its
@@ -25,7 +25,7 @@ const signalExitCodeBase = 128
 // The caller must have acquired the searchLimiter.
 func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
 	oldestSearched := end.Before // the search did not reach the runs with lower numbers
-	checkRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	checkRun := func(r *model.Run, _ *model.Target) bool {
 		if r.Num < oldestSearched {
 			return false
 		}
@@ -51,17 +51,17 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 // addMissingStateReportsOfRun adds an error entry for each machine on which the command started, but then failed
 // without an answer from Salt. Set mayLackOutput if some of the run's output may have been deleted or may be
 // unreadable.
-func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
+func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *model.Run, mayLackOutput bool) {
 	// The search has noted the positions in the run of the unsuccessful machines on which Salt did answer.
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
 
 	var errorsOfRun runSaltStates
-	v.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
+	v.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		if !isUnsuccessfulEnd(state) || answered.has(int(position)) || !c.search.MatchesMachine(machine, state) {
 			return true
 		}
 		// Outcomes gives only the name and the state, so read the full target at this position.
-		v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+		v.TargetsOf(r.Num, position, func(t model.Target) bool {
 			if endedBeforeSaltAnswered(&t, mayLackOutput) {
 				line := saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)}
 				c.addState(&errorsOfRun, t.Machine, line)
@@ -75,12 +75,12 @@ func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Ru
 
 // endedBeforeSaltAnswered reports whether the target's command probably died before Salt returned any results. Call it
 // only if the command was unsuccessful and its output contains no results from Salt.
-func endedBeforeSaltAnswered(t *saltpeter.Target, mayLackOutput bool) bool {
+func endedBeforeSaltAnswered(t *model.Target, mayLackOutput bool) bool {
 	// Presumed means that the machine went silent after it got permission to start.
 	mayHaveStarted := t.StartedMillis != 0 || t.Presumed
 
 	// If the command exited by itself, Salt's answer may be in output that is now missing.
-	exitedByItself := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
+	exitedByItself := t.State == model.Failed && t.Code < signalExitCodeBase
 	mayHaveAnswered := (mayLackOutput && exitedByItself) || t.EndReason.IsRebootFailure()
 
 	return mayHaveStarted && !mayHaveAnswered
@@ -88,13 +88,13 @@ func endedBeforeSaltAnswered(t *saltpeter.Target, mayLackOutput bool) bool {
 
 // isUnsuccessfulEnd reports whether s is a state in which a started command ends without success: failed, timed out,
 // killed or lost.
-func isUnsuccessfulEnd(s saltpeter.TargetState) bool {
-	return s == saltpeter.Failed || s == saltpeter.TimedOut || s == saltpeter.Killed || s == saltpeter.Lost
+func isUnsuccessfulEnd(s model.TargetState) bool {
+	return s == model.Failed || s == model.TimedOut || s == model.Killed || s == model.Lost
 }
 
-func describeMissingSaltResponse(t *saltpeter.Target) string {
+func describeMissingSaltResponse(t *model.Target) string {
 	cause := "no answer from Salt: " + t.State.String()
-	if t.State == saltpeter.Failed {
+	if t.State == model.Failed {
 		cause += fmt.Sprintf(" with %d", t.Code)
 	}
 	if t.Text != "" {

@@ -7,9 +7,9 @@ import (
 	"sort"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // MaxFoundLines is the maximum number of lines that a search returns for one run.
@@ -34,7 +34,7 @@ type Search struct {
 func (s *Search) compilePattern() (*grep.Pattern, error) {
 	pattern, err := grep.Compile(s.Text, s.Regexp, s.IgnoreCase)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	return pattern, nil
 }
@@ -71,11 +71,11 @@ func (s *Summarizer) StreamSearch(
 	scanner := runOutputScanner[runSearchMatches]{
 		limit:           search.Limit,
 		includesReasons: true,
-		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
+		onLine: func(m *runSearchMatches, r *model.Run, t *model.Target, line *grep.MatchedLine) bool {
 			format := func() api.FoundLine { return newMatchingLine(r, t, line, pattern) }
 			return m.add(line, maxLines, format)
 		},
-		onRun:     func(r *saltpeter.Run, m *runSearchMatches) bool { return yield(m.toAPI(r), r.Num) },
+		onRun:     func(r *model.Run, m *runSearchMatches) bool { return yield(m.toAPI(r), r.Num) },
 		keepAlive: func(before uint64) bool { return yield(nil, before) },
 	}
 	return s.runSearchWithLimiter(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
@@ -84,7 +84,7 @@ func (s *Summarizer) StreamSearch(
 }
 
 func newMatchingLine(
-	r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine, pattern *grep.Pattern,
+	r *model.Run, t *model.Target, line *grep.MatchedLine, pattern *grep.Pattern,
 ) api.FoundLine {
 	printedMillis := outputStartMillis(r, t) + line.AtMillis
 	return newFoundLine(r, t, printedMillis, pattern.Excerpt(line.Text, maxLineBytes))
@@ -92,12 +92,12 @@ func newMatchingLine(
 
 // outputStartMillis returns the base time for the timestamps in t's output, in Unix milliseconds. This is normally the
 // time at which the command started.
-func outputStartMillis(r *saltpeter.Run, t *saltpeter.Target) int64 {
+func outputStartMillis(r *model.Run, t *model.Target) int64 {
 	// If the start time is unknown, fall back to the latest known step before it.
 	return cmp.Or(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis, r.ClaimedMillis)
 }
 
-func newFoundLine(r *saltpeter.Run, t *saltpeter.Target, millis int64, text string) api.FoundLine {
+func newFoundLine(r *model.Run, t *model.Target, millis int64, text string) api.FoundLine {
 	return api.FoundLine{
 		Run:     r.ID,
 		Job:     r.Job,
@@ -146,7 +146,7 @@ func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func
 	return !isFull
 }
 
-func (m *runSearchMatches) toAPI(r *saltpeter.Run) *api.FoundRun {
+func (m *runSearchMatches) toAPI(r *model.Run) *api.FoundRun {
 	out := &api.FoundRun{
 		Run:      RunOf(r),
 		Matches:  m.count,

@@ -3,8 +3,8 @@ package summary
 import (
 	"math"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Some failures have a recorded reason, such as a timeout, that is stored outside the command's output. The web pages
@@ -49,18 +49,18 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAb
 	withFailures := s.matcher.filter
 	withFailures.NotAllOK = true
 	withoutMachines := s.matcher.filter
-	withoutMachines.State = func(state saltpeter.RunState) bool {
-		return state == saltpeter.RunLaunchFailed || state == saltpeter.RunNoTargets
+	withoutMachines.State = func(state model.RunState) bool {
+		return state == model.RunLaunchFailed || state == model.RunNoTargets
 	}
 
 	// Collect the runs of both kinds, newest first. The batch ends as soon as it has reasonBatchRuns runs of one kind.
 	lowestInBatch := stopAt + 1
-	runs := map[uint64]*saltpeter.Run{}
-	for _, filter := range []saltpeter.RunFilter{withFailures, withoutMachines} {
+	runs := map[uint64]*model.Run{}
+	for _, filter := range []model.RunFilter{withFailures, withoutMachines} {
 		filter.Before = s.completedFrom
 		filter.Lowest = lowestInBatch
 		found := 0
-		s.matcher.view.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		s.matcher.view.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
 			runs[r.Num] = new(*r)
 			found++
 			if found == reasonBatchRuns {
@@ -81,16 +81,16 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAb
 
 // searchFailureReasonsOfRun searches the failure reason of each machine on which the run failed or was killed. If the
 // run has no machines, it searches the run's own reason.
-func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
+func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *model.Run) {
 	if r.Counts.Total() == 0 {
 		// A match needs a target, so make one up. getOrAddPendingRun checks whether the query accepts such a run.
-		noMachine := &saltpeter.Target{State: saltpeter.NotStarted}
+		noMachine := &model.Target{State: model.NotStarted}
 		s.searchFailureReason(r, noMachine, r.Text)
 	}
 
-	s.matcher.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
+	s.matcher.view.Outcomes(r.Num, func(position uint32, machine string, state model.TargetState) bool {
 		if state.IsUnsuccessful() && s.matcher.MatchesMachine(machine, state) {
-			s.matcher.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+			s.matcher.view.TargetsOf(r.Num, position, func(t model.Target) bool {
 				s.searchFailureReason(r, &t, t.Text)
 				return false // read only this machine
 			})
@@ -101,7 +101,7 @@ func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 
 // searchFailureReason matches the search against the text that explains why a machine failed. A matching text is added
 // to the run's search results as if it were the machine's last line of output.
-func (s *runOutputScanner[T]) searchFailureReason(r *saltpeter.Run, t *saltpeter.Target, reason string) {
+func (s *runOutputScanner[T]) searchFailureReason(r *model.Run, t *model.Target, reason string) {
 	afterAllOutput := [2]uint64{math.MaxUint64} // a sort key
 	line := grep.MatchedLine{Ref: t.Ref, Order: afterAllOutput, Text: []byte(reason)}
 	if reason == "" || !s.Match(line.Text) {

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 func TestSaltStatesIgnoreRecordedReasons(t *testing.T) {
@@ -16,11 +16,11 @@ func TestSaltStatesIgnoreRecordedReasons(t *testing.T) {
 	n.AddStateRuns()
 	before, _ := newSearchSummarizer(t, n).SaltStates(t.Context(), summary.SaltStateSearch{})
 	r := n.AddRun("highstate", n.Now().Add(time.Second), "web-1")
-	n.UpdateTarget(r.Num, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.NotStarted
+	n.UpdateTarget(r.Num, 0, func(t *model.Target) {
+		t.State = model.NotStarted
 		t.Text = "failed file.managed motd: not a state"
 	})
-	n.EndRun(n.AddRun("highstate", n.Now().Add(time.Minute)).Num, saltpeter.RunLaunchFailed, "error: no master")
+	n.EndRun(n.AddRun("highstate", n.Now().Add(time.Minute)).Num, model.RunLaunchFailed, "error: no master")
 	after, err := newSearchSummarizer(t, n).SaltStates(t.Context(), summary.SaltStateSearch{})
 	if err != nil || before.Total == 0 || after.Total != before.Total {
 		t.Errorf("got %+v, %v, want only the %d states from the output", after.Items, err, before.Total)
@@ -46,11 +46,11 @@ func TestSearchFindsReasonsInSeveralBatches(t *testing.T) {
 		tick := n.Now().Add(time.Duration(i-runs) * time.Minute)
 		// The two kinds of runs are listed separately, and their batches end at different runs.
 		if i%3 == 0 {
-			n.EndRun(n.AddRun("sync", tick).Num, saltpeter.RunLaunchFailed, "no answer")
+			n.EndRun(n.AddRun("sync", tick).Num, model.RunLaunchFailed, "no answer")
 			continue
 		}
-		n.UpdateTarget(n.AddRun("sync", tick, "db1").Num, 0, func(t *saltpeter.Target) {
-			t.State = saltpeter.Unreachable
+		n.UpdateTarget(n.AddRun("sync", tick, "db1").Num, 0, func(t *model.Target) {
+			t.State = model.Unreachable
 			t.Text = "no answer"
 		})
 	}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // A search consists of one or more scans. A scan reads the node's output in whatever order it is stored, but the search
@@ -51,9 +51,9 @@ type runOutputScanner[T any] struct {
 	// includesReasons makes the scanner also search the recorded reasons for failures, as if they were lines of output.
 	includesReasons bool
 	// onLine adds a matching line to a run's result, and reports whether the result grew.
-	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.MatchedLine) (grew bool)
+	onLine func(result *T, r *model.Run, t *model.Target, l *grep.MatchedLine) (grew bool)
 	// onRun receives a completed run, and reports whether to continue.
-	onRun func(r *saltpeter.Run, result *T) bool
+	onRun func(r *model.Run, result *T) bool
 	// keepAlive is called whenever the scanner pauses for other searches, and reports whether to continue. The runs
 	// numbered below before are still to be emitted.
 	keepAlive func(before uint64) bool
@@ -76,8 +76,8 @@ type runOutputScanner[T any] struct {
 	pending  btree.Map[uint64, *partiallyScannedRun[T]] // keyed by run number
 	rejected map[uint64]bool                            // the runs that are known not to match the query
 
-	target        saltpeter.Target // the machine that printed the previous matching line
-	targetMatches bool             // true if that machine matches the query
+	target        model.Target // the machine that printed the previous matching line
+	targetMatches bool         // true if that machine matches the query
 
 	buffered    int  // the number of pending runs, plus the lines or messages stored for them
 	deferrals   int  // the number of calls to deferOldestRunToNextScan in the current scan
@@ -88,7 +88,7 @@ type runOutputScanner[T any] struct {
 
 // partiallyScannedRun is a run for which the scan may still find more lines.
 type partiallyScannedRun[T any] struct {
-	run      *saltpeter.Run
+	run      *model.Run
 	result   T
 	buffered int // this run's share of runOutputScanner.buffered
 	hasMatch bool
@@ -204,7 +204,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 		s.target.Ref = line.Ref
 		s.targetMatches = false
 		// TargetsOf yields the run's machines, beginning with the given one.
-		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
+		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t model.Target) bool {
 			s.target = t
 			s.targetMatches = s.matcher.MatchesMachine(t.Machine, t.State)
 			return false // read only this machine
@@ -220,7 +220,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 	}
 }
 
-func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpeter.Target, line *grep.MatchedLine) {
+func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *model.Target, line *grep.MatchedLine) {
 	grew := s.onLine(&entry.result, entry.run, t, line)
 	entry.hasMatch = true
 	if grew {
@@ -250,7 +250,7 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	}
 
 	run, ok := s.matcher.view.Run(num)
-	var anyMachine *saltpeter.Target
+	var anyMachine *model.Target
 	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, anyMachine) {
 		s.rejected[num] = true
 		return nil

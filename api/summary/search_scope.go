@@ -5,8 +5,8 @@ import (
 	"sort"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file has the steps that all searches of output share. It finds the range of runs to search, and reports what the
@@ -17,7 +17,7 @@ const missingCountTimeout = 3 * time.Second
 
 // searchRunRange holds the range of runs that a search covers, and its deadline.
 type searchRunRange struct {
-	oldest, newest *saltpeter.Run
+	oldest, newest *model.Run
 	deadline       time.Time // zero if there is no time limit
 }
 
@@ -56,7 +56,7 @@ func (s *Summarizer) runSearchWithLimiter(
 
 // oldestAndNewestRun returns the oldest and the newest run that match the search's job and period. Both are nil if no
 // run does.
-func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
+func (s *Search) oldestAndNewestRun(v View) (oldest, newest *model.Run) {
 	// Ignore the search's other conditions. With them, each lookup could read the whole history.
 	filter := s.indexedFilter(v)
 	newest = newestRunBeforeNumber(v, filter, s.Before)
@@ -65,7 +65,7 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	}
 
 	// A View iterates only from newer to older runs, so find the oldest by binary search.
-	newestUpTo := func(num int) *saltpeter.Run { return newestRunBeforeNumber(v, filter, uint64(num)+1) }
+	newestUpTo := func(num int) *model.Run { return newestRunBeforeNumber(v, filter, uint64(num)+1) }
 	oldestNum := sort.Search(int(newest.Num), func(num int) bool { return newestUpTo(num) != nil })
 	return newestUpTo(oldestNum), newest
 }
@@ -89,7 +89,7 @@ func (s *Summarizer) countMissingOutput(
 	before := search.Before
 	for {
 		// The walk goes from newer to older runs. It returns where to continue, or 0 at the end of the history.
-		before = q.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		before = q.walkOneBatch(s.View, before, func(r *model.Run, _ *model.Target) bool {
 			if r.Num < lowestNum {
 				return false
 			}
@@ -110,7 +110,7 @@ func (s *Summarizer) countMissingOutput(
 
 // countRunWithMissingOutput adds r to one of the counters in missing, depending on why r's output is gone: it was
 // deleted, or it was not restored from a backup. r.OutputDropped must be true.
-func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
+func countRunWithMissingOutput(missing *api.MissingOutput, r *model.Run) {
 	if r.OutputNotRestored {
 		missing.NotRestored++
 	} else {
@@ -120,10 +120,10 @@ func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 
 // newSearchProgress reports how far back in the run history a search has reached. beforeNum is the search's position:
 // runs with lower numbers are still unread. oldestInScope is the last run that the search needs to read.
-func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
+func newSearchProgress(v View, beforeNum uint64, oldestInScope *model.Run) api.SearchEnd {
 	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}
 	}
-	newestUnread := newestRunBeforeNumber(v, saltpeter.RunFilter{}, beforeNum)
+	newestUnread := newestRunBeforeNumber(v, model.RunFilter{}, beforeNum)
 	return api.SearchEnd{Before: beforeNum, Reached: api.Time(newestUnread.ClaimedMillis)}
 }

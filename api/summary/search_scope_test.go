@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newNodeWithMissingOutput returns a node with six failed runs, one per hour. The output of runs 1 and 2 was not
@@ -21,7 +21,7 @@ func newNodeWithMissingOutput() *apitest.Node {
 		}
 		r := n.AddRun(job, n.Now().Add(time.Duration(i-6)*time.Hour), machine)
 		n.AppendOutput(r.Num, 0, []byte("giving up\n"))
-		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+		n.FinishTarget(r.Num, 0, model.Failed, 1)
 	}
 	for num, notRestored := range map[uint64]bool{1: true, 2: true, 3: false, 5: false} {
 		n.DropOutput(num, notRestored)
@@ -44,7 +44,7 @@ func TestSearchCountsMissingOutput(t *testing.T) {
 		"job pattern":        {summary.RunQuery{Job: "s*"}, 1, 2, historyFrom},
 		"machine":            {summary.RunQuery{Machines: []string{"db-1"}}, 1, 0, historyFrom},
 		"machine pattern":    {summary.RunQuery{Machines: []string{"web*"}}, 1, 2, historyFrom},
-		"cause":              {summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, 0, 0, historyFrom},
+		"cause":              {summary.RunQuery{Causes: []string{model.CauseManual}}, 0, 0, historyFrom},
 		"within the history": {summary.RunQuery{SinceMillis: hoursAgo(3)}, 1, 0, 0},
 		"before the history": {summary.RunQuery{SinceMillis: hoursAgo(9), UntilMillis: hoursAgo(8)}, 0, 0, historyFrom},
 	} {
@@ -79,7 +79,7 @@ func TestSearchPagesCountEachMissingRunOnce(t *testing.T) {
 
 func TestSearchCountsJobsWithShorterHistory(t *testing.T) {
 	n := newNodeWithMissingOutput()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Trimmed = true })
+	n.AddJob("dump", func(s *model.JobStatus) { s.Trimmed = true })
 	for since, want := range map[time.Duration]int{5 * time.Hour: 1, 3 * time.Hour: 0} {
 		query := summary.RunQuery{SinceMillis: n.Now().Add(-since).UnixMilli()}
 		found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
@@ -95,12 +95,12 @@ func TestMessagesDistinguishesMissingFromEmptyOutput(t *testing.T) {
 	n := apitest.New()
 	dropped := n.AddRun("sync", n.Now().Add(-2*time.Hour), "loud", "silent")
 	n.AppendOutput(dropped.Num, 0, []byte("giving up\n"))
-	n.FinishTarget(dropped.Num, 0, saltpeter.Failed, 1)
-	n.FinishTarget(dropped.Num, 1, saltpeter.Failed, 2)
+	n.FinishTarget(dropped.Num, 0, model.Failed, 1)
+	n.FinishTarget(dropped.Num, 1, model.Failed, 2)
 	n.DropOutput(dropped.Num, false)
 	unmarked := n.AddRun("sync", n.Now().Add(-time.Hour), "loud")
 	n.AddOutputGap(unmarked.Num, 0, 10)
-	n.FinishTarget(unmarked.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(unmarked.Num, 0, model.Failed, 1)
 	got, err := newSearchSummarizer(t, n).GroupOutputLines(t.Context(), summary.Search{})
 	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
 		t.Fatalf("messages = %+v, %v, want one, from the silent machine", got, err)
@@ -118,9 +118,9 @@ type longHistoryView struct {
 	runsRead int
 }
 
-func (v *longHistoryView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+func (v *longHistoryView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
 	for num := min(f.Before-1, v.runs); num >= max(f.Lowest, 1); num-- {
-		r := &saltpeter.Run{Num: num, Cause: "tick", ClaimedMillis: int64(num), OutputDropped: true}
+		r := &model.Run{Num: num, Cause: "tick", ClaimedMillis: int64(num), OutputDropped: true}
 		if f.NotAllOK || f.State != nil && !f.State(r.State) {
 			continue // like the real view, which knows this from its index without reading the run
 		}
@@ -134,8 +134,8 @@ func (v *longHistoryView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.
 // manualNewestView is a longHistoryView whose newest run is a manual run.
 type manualNewestView struct{ *longHistoryView }
 
-func (v manualNewestView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	manual := &saltpeter.Run{Num: v.runs + 1, Cause: saltpeter.CauseManual, ClaimedMillis: int64(v.runs + 1)}
+func (v manualNewestView) FindRuns(f model.RunFilter, yield func(*model.Run, *model.Target) bool) {
+	manual := &model.Run{Num: v.runs + 1, Cause: model.CauseManual, ClaimedMillis: int64(v.runs + 1)}
 	if !f.Passes(manual) || yield(manual, nil) {
 		v.longHistoryView.FindRuns(f, yield)
 	}
@@ -143,7 +143,7 @@ func (v manualNewestView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.
 
 func TestMessagesWithFilterReadsHistoryOnce(t *testing.T) {
 	const runs = 50_000
-	query := summary.RunQuery{Causes: []string{saltpeter.CauseManual}}
+	query := summary.RunQuery{Causes: []string{model.CauseManual}}
 	for _, text := range []string{"", "hello"} {
 		summarizer := newSearchSummarizer(t, &singleFileNode{Node: apitest.New()})
 		history := &longHistoryView{View: summarizer.View, runs: runs}

@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 func newSearchSummarizer(t *testing.T, n summary.Node) *summary.Summarizer {
@@ -31,14 +31,14 @@ func newSearchSummarizer(t *testing.T, n summary.Node) *summary.Summarizer {
 
 // newNodeWithFailures returns a node with three runs, an hour apart, and the newest of those runs. In each run, 40
 // machines fail with one of three messages.
-func newNodeWithFailures() (*apitest.Node, *saltpeter.Run) {
+func newNodeWithFailures() (*apitest.Node, *model.Run) {
 	n := apitest.New()
-	n.AddJob("sync", func(*saltpeter.JobStatus) {})
+	n.AddJob("sync", func(*model.JobStatus) {})
 	var machines []string
 	for i := range 40 {
 		machines = append(machines, fmt.Sprintf("web-%d", i))
 	}
-	var r *saltpeter.Run
+	var r *model.Run
 	for hour := range 3 {
 		r = n.AddRun("sync", n.Now().Add(time.Duration(hour-3)*time.Hour), machines...)
 		for i, name := range machines {
@@ -49,7 +49,7 @@ func newNodeWithFailures() (*apitest.Node, *saltpeter.Run) {
 				text, code = "", 2
 			}
 			n.AppendOutput(r.Num, i, []byte(text))
-			n.FinishTarget(r.Num, i, saltpeter.Failed, code)
+			n.FinishTarget(r.Num, i, model.Failed, code)
 		}
 	}
 	return n, r
@@ -105,7 +105,7 @@ func (n *singleFileNode) Scan(_ context.Context, s *grep.ScanRequest) (int, erro
 	for run := s.MinRun; run <= s.MaxRun; run++ {
 		for i := 0; i < n.lines && s.WantsRun(run); i++ {
 			s.OnMatch(grep.MatchedLine{
-				Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
+				Ref: model.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
 			})
 		}
 	}
@@ -164,7 +164,7 @@ func TestSearchLimitsConcurrency(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		if _, err := summarizer.Search(t.Context(), s); saltpeter.CodeOf(err) != saltpeter.CodeTooMany {
+		if _, err := summarizer.Search(t.Context(), s); model.CodeOf(err) != model.CodeTooMany {
 			t.Errorf("search over the limit = %v, want CodeTooMany", err)
 		}
 		cancel()

@@ -4,12 +4,12 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A scheduled start can be skipped, for example because the job is paused or still running. The history doesn't store
-// each skipped start. One [saltpeter.Skip] record stands for a series of consecutive starts that were skipped for the
+// each skipped start. One [model.Skip] record stands for a series of consecutive starts that were skipped for the
 // same reason. It has only their count, and the times of the first and the last.
 
 // recentSkippedStarts returns the records of a job's skipped starts since the given time, oldest first. If there are
@@ -17,7 +17,7 @@ import (
 //
 // It then removes the records from shadow mode, so the result may be shorter than minRecords. In shadow mode, another
 // scheduler runs the job, so nothing was missed.
-func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minRecords int) []saltpeter.Skip {
+func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minRecords int) []model.Skip {
 	all := s.View.LastSkips(job, sinceUnix, minRecords)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
 		return all
@@ -27,7 +27,7 @@ func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minRecords
 
 // skippedStartsBetween returns the given job's Skip records between two Unix times, in seconds. One record can cover
 // several consecutive scheduled times. Records are cut off at toUnix, but may begin before fromUnix.
-func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
+func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []model.Skip) {
 	const minRecords = 0
 	for _, skip := range s.recentSkippedStarts(job, fromUnix, minRecords) {
 		if skip.Last < fromUnix || skip.First > toUnix {
@@ -45,7 +45,7 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 
 // dropSkippedStartsAfter removes the start times later than toUnix from a Skip record. If that would leave the record
 // empty, it does nothing.
-func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
+func dropSkippedStartsAfter(skip *model.Skip, toUnix int64) {
 	_, laterCount := countSkippedStartsSince(skip, toUnix+1)
 	if laterCount >= skip.Count {
 		return
@@ -55,11 +55,11 @@ func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
 	skip.Count = keptCount
 }
 
-func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
+func isShadowModeSkip(s model.Skip) bool { return s.Reason == model.SkipShadow }
 
 // countSkippedStartsSince estimates how many of the scheduled times in a Skip record are at or after sinceUnix. It also
 // estimates the first of those times, in Unix seconds.
-func countSkippedStartsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
+func countSkippedStartsSince(skip *model.Skip, sinceUnix int64) (first int64, count uint64) {
 	if skip.First >= sinceUnix || skip.Count < 2 || skip.Last <= skip.First {
 		return skip.First, skip.Count
 	}
@@ -74,7 +74,7 @@ func countSkippedStartsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64
 }
 
 // SkipOf converts a series of skipped starts to its API form.
-func SkipOf(s *saltpeter.Skip) api.Skip {
+func SkipOf(s *model.Skip) api.Skip {
 	out := api.Skip{
 		Reason:       s.Reason.String(),
 		First:        unixSecondsToAPITime(s.First),
@@ -83,7 +83,7 @@ func SkipOf(s *saltpeter.Skip) api.Skip {
 		Detail:       s.Detail,
 		PlannedStart: s.PlannedStart,
 	}
-	if s.Reason == saltpeter.SkipOverlap {
+	if s.Reason == model.SkipOverlap {
 		out.BlockingRun = s.BlockingRunID()
 	}
 	return out

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Most skipped starts never become a run. But sometimes a run is created first, and then turns out to have no machine
@@ -22,16 +22,16 @@ const maxEmptyRunsPerJob = 1500
 // skippedRunCounts counts the runs that were skipped because they had no machines. It groups them by job and by reason
 // (Run.Text). Each group holds a count, and the creation times of its first and last run.
 type skippedRunCounts struct {
-	byJobAndText map[string]map[string]saltpeter.Skip
+	byJobAndText map[string]map[string]model.Skip
 	isIncomplete bool // true if some older runs were not read
 }
 
-func (c *skippedRunCounts) add(r *saltpeter.Run) {
+func (c *skippedRunCounts) add(r *model.Run) {
 	if c.byJobAndText == nil {
-		c.byJobAndText = map[string]map[string]saltpeter.Skip{}
+		c.byJobAndText = map[string]map[string]model.Skip{}
 	}
 	if c.byJobAndText[r.Job] == nil {
-		c.byJobAndText[r.Job] = map[string]saltpeter.Skip{}
+		c.byJobAndText[r.Job] = map[string]model.Skip{}
 	}
 
 	atUnix := r.ClaimedMillis / 1000
@@ -76,15 +76,15 @@ func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRun
 
 	// FindRuns consults the filter as it goes, so it stops returning a job's runs once that job is at its limit.
 	emptyRunsRead := map[string]int{} // by job
-	filter := saltpeter.RunFilter{
+	filter := model.RunFilter{
 		Group:       group,
 		SinceMillis: since.UnixMilli(),
-		State:       func(state saltpeter.RunState) bool { return state == saltpeter.RunNoTargets },
+		State:       func(state model.RunState) bool { return state == model.RunNoTargets },
 		Jobs:        func(name string) bool { return emptyRunsRead[name] < maxEmptyRunsPerJob },
 	}
-	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	s.View.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
 		emptyRunsRead[r.Job]++
-		if r.Class() == saltpeter.ClassSkipped {
+		if r.Class() == model.ClassSkipped {
 			counts.add(r)
 		}
 		if emptyRunsRead[r.Job] == maxEmptyRunsPerJob {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // One cause, such as a maintenance window, can make many jobs skip many starts. This file groups the skipped starts by
@@ -66,18 +66,18 @@ func (s *Summarizer) groupSkippedStarts(jobs []*jobWithHistory, fromUnix, toUnix
 // skipGroupKey identifies a common cause of skipped starts, such as one maintenance window. Skipped starts with the
 // same key are summarized together.
 type skipGroupKey struct {
-	reason saltpeter.SkipReason
+	reason model.SkipReason
 	detail string
 	job    string // set only for overlaps, because each job is blocked by its own runs
 	minute int64  // set only for missed starts; those in the same minute probably share a cause
 }
 
-func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
+func skipGroupKeyOf(job string, skip *model.Skip) skipGroupKey {
 	key := skipGroupKey{reason: skip.Reason, detail: skip.Detail}
 	switch skip.Reason {
-	case saltpeter.SkipMissed:
+	case model.SkipMissed:
 		key.minute = skip.First / 60
-	case saltpeter.SkipOverlap:
+	case model.SkipOverlap:
 		key.job = job
 		key.detail = "" // the detail names the blocking run, so it differs between skips
 	}
@@ -90,7 +90,7 @@ func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGr
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
 		// Maintenance windows and pauses stay separate, because different users may have set them.
-		if group.Reason == saltpeter.SkipMaintenance.String() || group.Reason == saltpeter.SkipPaused.String() {
+		if group.Reason == model.SkipMaintenance.String() || group.Reason == model.SkipPaused.String() {
 			return false
 		}
 
@@ -110,12 +110,12 @@ func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGr
 // the group. It does nothing if the cause is no longer stored.
 func (s *Summarizer) addSkipCause(group *skippedStartGroup) {
 	switch group.Reason {
-	case saltpeter.SkipOverlap.String():
+	case model.SkipOverlap.String():
 		if r, ok := s.View.RunByID(group.Detail); ok { // Detail is the ID of the blocking run
 			group.Run = new(basicRunSummary(r, unknownUsualDuration))
 		}
-	case saltpeter.SkipMaintenance.String(), saltpeter.SkipPaused.String():
-		pause := group.Reason == saltpeter.SkipPaused.String()
+	case model.SkipMaintenance.String(), model.SkipPaused.String():
+		pause := group.Reason == model.SkipPaused.String()
 		for _, w := range s.View.Windows() {
 			if w.Pause != pause || !w.CoversJob(group.lastJob.Name, group.lastJob.Group) {
 				continue
@@ -131,7 +131,7 @@ func (s *Summarizer) addSkipCause(group *skippedStartGroup) {
 // skippedStartGroup collects skipped starts with a common cause into an [api.SkipSummary].
 type skippedStartGroup struct {
 	api.SkipSummary
-	lastJob *saltpeter.Job // the job that was added last
+	lastJob *model.Job // the job that was added last
 }
 
 func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGroup {
@@ -145,7 +145,7 @@ func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGro
 
 // add adds one of job j's skip records to the group's totals. Skips before sinceUnix are not counted. The caller must
 // add all records of one job before moving on to the next job.
-func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, sinceUnix int64) {
+func (g *skippedStartGroup) add(j *jobWithHistory, skip *model.Skip, sinceUnix int64) {
 	first, count := countSkippedStartsSince(skip, sinceUnix)
 	if unixSecondsToAPITime(skip.Last) > g.Last {
 		g.Detail = skip.Detail // show the detail of the newest skip

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Status returns the status of the node, its cluster and the replicated state. It leaves the fields about the Salt
@@ -80,7 +80,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 	for range v.Unfinished {
 		status.Runs.Unfinished++
 	}
-	v.Runs(fromNewestRun, func(r *saltpeter.Run) bool {
+	v.Runs(fromNewestRun, func(r *model.Run) bool {
 		status.Runs.Last = runToAPIOrNil(r)
 		return false
 	})
@@ -114,7 +114,7 @@ func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 		Digest:   rev.FilesDigest,
 		Source:   api.SourceOf(rev),
 		Valid:    !slices.ContainsFunc(node.Problems, isErrorLevel),
-		Problems: append([]saltpeter.Problem{}, node.Problems...),
+		Problems: append([]model.Problem{}, node.Problems...),
 	}
 }
 
@@ -128,11 +128,11 @@ func (s *NodeStatus) CountConfigErrors() (count int) {
 	return count
 }
 
-func isErrorLevel(p saltpeter.Problem) bool { return p.Level == "error" }
+func isErrorLevel(p model.Problem) bool { return p.Level == "error" }
 
 // shadowModeStatus returns nil unless the cluster is in shadow mode. In that mode, another scheduler starts the jobs,
 // except for those that Saltpeter has taken over.
-func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
+func shadowModeStatus(settings *model.Settings) *api.Shadow {
 	if !settings.Shadow {
 		return nil
 	}

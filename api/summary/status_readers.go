@@ -3,8 +3,8 @@ package summary
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // feedReaderStatuses reports how far the cluster's events have been delivered to each destination, such as an
@@ -15,7 +15,7 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 	for _, r := range s.View.Readers() {
 		// Skip notification channels and heartbeats, because their event backlog means nothing to users.
 		// [Summarizer.Notifications] reports their status.
-		if saltpeter.IsChannelReader(r.Name) || r.Name == saltpeter.ReaderHeartbeat {
+		if model.IsChannelReader(r.Name) || r.Name == model.ReaderHeartbeat {
 			continue
 		}
 
@@ -39,8 +39,8 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 }
 
 // oldestUndeliveredEventTime returns the time of the next event that r will receive, or 0 if it can't be read.
-func (s *Summarizer) oldestUndeliveredEventTime(r *saltpeter.FeedReader) (oldest api.Time) {
-	err := s.service.Node.Events().Events(r.Next, func(e saltpeter.Event) bool {
+func (s *Summarizer) oldestUndeliveredEventTime(r *model.FeedReader) (oldest api.Time) {
+	err := s.service.Node.Events().Events(r.Next, func(e model.Event) bool {
 		oldest = api.Time(e.Millis)
 		return false
 	})
@@ -55,8 +55,8 @@ func (s *Summarizer) oldestUndeliveredEventTime(r *saltpeter.FeedReader) (oldest
 func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
 	settings := v.Settings()
 	servers := []struct{ name, address string }{
-		{saltpeter.ReaderElasticsearch, settings.Elasticsearch},
-		{saltpeter.ReaderOpensearch, settings.Opensearch},
+		{model.ReaderElasticsearch, settings.Elasticsearch},
+		{model.ReaderOpensearch, settings.Opensearch},
 	}
 	for _, server := range servers {
 		if server.address == "" {
@@ -65,7 +65,7 @@ func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
 
 		// Saltpeter's first release can't track which events were delivered. So a server gets its feed reader only
 		// after every node has been upgraded.
-		deliversToServer := func(r saltpeter.FeedReader) bool { return r.Name == server.name }
+		deliversToServer := func(r model.FeedReader) bool { return r.Name == server.name }
 		if !slices.ContainsFunc(v.Readers(), deliversToServer) {
 			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
 		}

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cache"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/cache"
 )
 
 // Config holds the dependencies of a [Service]. Node, Now and Log are required.
@@ -20,8 +20,8 @@ type Config struct {
 	Touched *index.ChangeTracker
 	Now     func() time.Time
 	// Show formats a configuration problem as several lines of text that include the offending line. If it is nil,
-	// [saltpeter.Problem.String] is used.
-	Show func(saltpeter.Problem) string
+	// [model.Problem.String] is used.
+	Show func(model.Problem) string
 	Log  *slog.Logger
 }
 
@@ -46,7 +46,7 @@ const allowStale = true
 // New returns a Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
 	if cfg.Show == nil {
-		cfg.Show = saltpeter.Problem.String
+		cfg.Show = model.Problem.String
 	}
 	return &Service{
 		Config:         cfg,

@@ -1,6 +1,6 @@
 package summary
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // When several jobs begin to fail, one broken machine is often the cause. This file finds the machine to suspect for
 // each failing job, so that the overview can group the jobs with the same suspect.
@@ -18,7 +18,7 @@ func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failin
 		f := job.failures[0]
 
 		// There must also be a sign that the problem lies with the machine, rather than with the job.
-		isUnresponsive := f.state == saltpeter.Unreachable.String() || f.state == saltpeter.Lost.String()
+		isUnresponsive := f.state == model.Unreachable.String() || f.state == model.Lost.String()
 		if isUnresponsive || s.succeedsOnSomeMachine(&job.JobStatus) || messages.pointsToSingleMachine(job) {
 			suspects[job] = f.machine
 		}
@@ -63,13 +63,13 @@ func (c jobCountsByMainMessage) pointsToSingleMachine(job *failingJobAnalysis) b
 }
 
 // succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine.
-func (s *Summarizer) succeedsOnSomeMachine(j *saltpeter.JobStatus) bool {
-	if j.LastEnd.Counts[saltpeter.OK] > 0 {
+func (s *Summarizer) succeedsOnSomeMachine(j *model.JobStatus) bool {
+	if j.LastEnd.Counts[model.OK] > 0 {
 		return true
 	}
 
 	// The last finished run may have been limited to a few machines, so also check the last run on all of them.
 	// If that run had only one machine, its success says nothing about other machines.
 	full := s.lastRunOnAllMachines(j)
-	return full != nil && full.Counts.Total() > 1 && full.Counts[saltpeter.OK] > 0
+	return full != nil && full.Counts.Total() > 1 && full.Counts[model.OK] > 0
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A timeline is a chart of what jobs did in a period. Each job with a problem gets a row, called a lane, in which its
@@ -251,7 +251,7 @@ func newSkipEvent(skip *api.SkipSummary) api.TimelineEvent {
 
 	// The reason usually explains the skip. In these two cases, the event needs the recorded text as well.
 	skippedAllMachines := skip.Reason == stateSkipped
-	windowIsUnknown := skip.Reason == saltpeter.SkipMaintenance.String() && skip.Window == nil
+	windowIsUnknown := skip.Reason == model.SkipMaintenance.String() && skip.Window == nil
 	if skippedAllMachines || windowIsUnknown {
 		e.Line = skip.Detail
 	}

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file reads the history for a timeline, a chart with one row (lane) per job. A month can have millions of runs,
@@ -27,7 +27,7 @@ type timelineJobHistory struct {
 	starts map[string]int
 	// spans holds the time spans of the runs, by result. Each list is sorted newest first.
 	spans struct{ ok, failed, killed, skipped, running []api.Span }
-	skips []saltpeter.Skip
+	skips []model.Skip
 	// lastProblem is when the job last had a failed run, a killed run or a skipped start, in Unix milliseconds. It is 0
 	// if there was none.
 	lastProblem int64
@@ -52,13 +52,13 @@ func (s *Summarizer) collectTimelineHistories(
 	mergeDistance := timelineSpanMergeThreshold(from, to)
 	// The period includes its end, but UntilMillis doesn't.
 	period := (&RunQuery{ActiveSinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}).newMatcher(s.View)
-	addRun := func(r *saltpeter.Run) bool {
+	addRun := func(r *model.Run) bool {
 		lane := byName[r.Job]
 		if lane == nil {
 			return true
 		}
 		class := r.Class()
-		if class == saltpeter.ClassSkipped {
+		if class == model.ClassSkipped {
 			skippedRuns.add(r)
 		}
 		span := api.Span{From: max(api.Time(index.RunStartMillis(r)), api.TimeOf(from)), N: 1, Run: r.ID}
@@ -88,9 +88,9 @@ func (s *Summarizer) collectTimelineHistories(
 // walkTimelineRuns calls yield for each run that matches the filter, newest first, until yield returns false. After the
 // first maxTimelineRuns runs, it leaves out successful runs. cutAt is the creation time of the run at which that
 // filtering began, or 0 if the limit was not exceeded.
-func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.Run) bool) (cutAt api.Time) {
+func walkTimelineRuns(v View, filter model.RunFilter, yield func(*model.Run) bool) (cutAt api.Time) {
 	runsRead := 0
-	v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	v.FindRuns(filter, func(r *model.Run, _ *model.Target) bool {
 		runsRead++
 		if runsRead > maxTimelineRuns {
 			cutAt = api.Time(r.ClaimedMillis)
@@ -101,8 +101,8 @@ func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.
 	})
 
 	if cutAt != 0 {
-		filter.State = func(state saltpeter.RunState) bool { return state != saltpeter.RunOK }
-		v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+		filter.State = func(state model.RunState) bool { return state != model.RunOK }
+		v.FindRuns(filter, func(r *model.Run, _ *model.Target) bool { return yield(r) })
 	}
 	return cutAt
 }
@@ -110,7 +110,7 @@ func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.
 // addOlderRun adds a run to the job's counts and time spans, according to the run's class (such as failed or killed).
 // The run must be older than all runs added so far.
 func (h *timelineJobHistory) addOlderRun(
-	r *saltpeter.Run, class saltpeter.RunClass, span api.Span, mergeDistance api.Time,
+	r *model.Run, class model.RunClass, span api.Span, mergeDistance api.Time,
 ) {
 	if !class.DidNotRun() {
 		h.runCount++
@@ -118,20 +118,20 @@ func (h *timelineJobHistory) addOlderRun(
 
 	var spans *[]api.Span
 	switch class {
-	case saltpeter.ClassEmptyCatchUp:
+	case model.ClassEmptyCatchUp:
 		return // a late run for machines that were still unavailable is neither counted nor drawn
-	case saltpeter.ClassOK:
+	case model.ClassOK:
 		spans = &h.spans.ok
-	case saltpeter.ClassUnfinished:
+	case model.ClassUnfinished:
 		spans = &h.spans.running
 		h.runningCount++
-	case saltpeter.ClassSkipped:
+	case model.ClassSkipped:
 		spans = &h.spans.skipped
 		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
-	case saltpeter.ClassFailed:
+	case model.ClassFailed:
 		spans = &h.spans.failed
 		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
-	case saltpeter.ClassKilled:
+	case model.ClassKilled:
 		spans = &h.spans.killed
 		h.killedCount++
 		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
@@ -140,11 +140,11 @@ func (h *timelineJobHistory) addOlderRun(
 }
 
 // countStart counts r as a start, unless it was retried within the period. It also lists r if it has failed.
-func (h *timelineJobHistory) countStart(r *saltpeter.Run, wasRetried, awaitsRetry bool) {
+func (h *timelineJobHistory) countStart(r *model.Run, wasRetried, awaitsRetry bool) {
 	class := r.Class()
-	if class == saltpeter.ClassFailed && (wasRetried || awaitsRetry) {
+	if class == model.ClassFailed && (wasRetried || awaitsRetry) {
 		h.retriedRuns = append(h.retriedRuns, r.Num)
-	} else if class == saltpeter.ClassFailed {
+	} else if class == model.ClassFailed {
 		h.failedStarts = append(h.failedStarts, r.Num)
 	}
 

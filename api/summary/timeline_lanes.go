@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file builds one job's row (lane) in a timeline chart. A row consists of spans. Each span is a range of time that
@@ -116,7 +116,7 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 
 // maintenanceSpans returns the time spans during which the given job is paused or under maintenance. The spans are
 // clipped to the range [from, to].
-func (s *Summarizer) maintenanceSpans(job *saltpeter.Job, from, to api.Time) (spans []api.Span) {
+func (s *Summarizer) maintenanceSpans(job *model.Job, from, to api.Time) (spans []api.Span) {
 	for _, w := range s.View.Windows() {
 		begin := api.Time(w.FromMillis)
 		end := cmp.Or(api.Time(w.End()), to) // End is 0 if the window never ends

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A trend compares a job's usual duration now with its usual duration in past weeks. The usual duration at a given time
@@ -36,7 +36,7 @@ const weeksPerMonth = 4
 // jobDurationTrend reports when a job last succeeded, and whether it has become slower.
 func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	out := &api.Trend{}
-	filter := saltpeter.RunFilter{Job: job, State: isRunOK}
+	filter := model.RunFilter{Job: job, State: isRunOK}
 	lastOK := findNewestRun(s.View, filter)
 	if lastOK == nil {
 		return out
@@ -93,11 +93,11 @@ func isClearlySlower(nowMillis, pastMillis int64) bool {
 	return 2*increase >= pastMillis && increase >= minSlowdown.Milliseconds()
 }
 
-func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
+func isRunOK(state model.RunState) bool { return state == model.RunOK }
 
 // sampleDurations returns the durations of a sample of runs, in milliseconds. The sample begins with r, and continues
 // with earlier runs that match f.
-func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
+func (s *Summarizer) sampleDurations(f model.RunFilter, r *model.Run) (samples []int64) {
 	newestMillis := r.ClaimedMillis // when the run was created
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
 		age := time.Duration(newestMillis-r.ClaimedMillis) * time.Millisecond

@@ -5,17 +5,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // Triage sorts the failing jobs for the overview, so that users see first what has just broken. A failure is new if it
 // began after a cutoff time, or has spread to many more machines since then. Old failures are only listed. For new
 // ones, triage reads the failure messages and groups the jobs by their probable cause.
 //
-// If lastFailedRun finds a run for a job, that run is the LastEnd field of the embedded saltpeter.JobStatus.
+// If lastFailedRun finds a run for a job, that run is the LastEnd field of the embedded model.JobStatus.
 
 // Limits on a triage.
 const (
@@ -108,8 +108,8 @@ func (s *Summarizer) withUnfinishedFailureAsLastEnd(j *jobWithHistory) *jobWithH
 		return j
 	}
 	ended := *r
-	ended.State = saltpeter.RunFailed
-	openFailuresOf(s.View, &j.JobStatus).eachTarget(s.View, j.Job.Name, func(t saltpeter.Target) bool {
+	ended.State = model.RunFailed
+	openFailuresOf(s.View, &j.JobStatus).eachTarget(s.View, j.Job.Name, func(t model.Target) bool {
 		ended.EndedMillis = max(ended.EndedMillis, t.EndedMillis)
 		return true
 	})
@@ -132,7 +132,7 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 	}
 
 	// The job was already failing before the cutoff. Check whether it now fails on at least twice as many machines.
-	failedBeforeCutoff := saltpeter.RunFilter{Job: j.Job.Name, UntilMillis: cutoffMillis, State: index.IsRunFailure}
+	failedBeforeCutoff := model.RunFilter{Job: j.Job.Name, UntilMillis: cutoffMillis, State: index.IsRunFailure}
 	earlier := findNewestRun(s.View, failedBeforeCutoff)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num {
 		return nil
@@ -149,9 +149,9 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 }
 
 // findNewlyFailingMachines returns the machines that succeeded in the given earlier run but are failing now.
-func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *saltpeter.Run) map[string]bool {
+func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *model.Run) map[string]bool {
 	wasOK := map[string]bool{}
-	isOK := func(state saltpeter.TargetState) bool { return state == saltpeter.OK }
+	isOK := func(state model.TargetState) bool { return state == model.OK }
 	s.View.FindOutcomes(earlier.Num, isOK, func(machine string) { wasOK[machine] = true })
 
 	newMachines := map[string]bool{}
@@ -173,7 +173,7 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 	}
 
 	// A job with such a long streak must run often, so its last success is close to its first failure.
-	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
+	filter := model.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
 	if lastOK := findNewestRun(s.View, filter); lastOK != nil {
 		return lastOK.EndedMillis
 	}
@@ -191,11 +191,11 @@ func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (s
 	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
 	// The counter JobStatus.Failures can't replace this walk, because it may not match the runs of a restored backup.
-	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *model.Run) bool {
 		switch {
-		case r.State == saltpeter.RunOK && len(r.Machines) == 0:
+		case r.State == model.RunOK && len(r.Machines) == 0:
 			return false // the job succeeded on all its machines
-		case r.State == saltpeter.RunOK:
+		case r.State == model.RunOK:
 			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
 			fixedMachines += len(r.Machines)
 		case !r.FailsJob():
@@ -222,7 +222,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 	var messages, cancellations failure.CauseCounter
 
 	view := lastLines.view
-	openFailuresOf(view, &job.JobStatus).eachTarget(view, job.Job.Name, func(t saltpeter.Target) bool {
+	openFailuresOf(view, &job.JobStatus).eachTarget(view, job.Job.Name, func(t model.Target) bool {
 		if isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]; isOldFailure {
 			return true
 		}
@@ -266,7 +266,7 @@ func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failu
 	return m
 }
 
-func failedMachineCount(r *saltpeter.Run) int {
+func failedMachineCount(r *model.Run) int {
 	if r == nil {
 		return 0
 	}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
 )
 
 // Many jobs can begin to fail for one reason, such as a broken machine or an unreachable database. This file groups the
@@ -196,7 +196,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	}
 	out.Last = jobSummary.Last
 	out.NotStarted = open.countNotStarted(s.View)
-	isFromOtherRun := func(f saltpeter.OpenFailure) bool { return f.Run != job.LastEnd.Num }
+	isFromOtherRun := func(f model.OpenFailure) bool { return f.Run != job.LastEnd.Num }
 	out.FailsElsewhere = slices.ContainsFunc(open, isFromOtherRun)
 
 	// Read is the number of machines whose failure message was read.

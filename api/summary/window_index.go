@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // A window is a period in which starts are skipped. A maintenance window covers a job, a group of jobs, a machine or
@@ -15,26 +15,26 @@ import (
 // that are active now or will be later.
 type maintenanceWindowIndex struct {
 	nowMillis int64
-	exact     map[maintenanceWindowKey][]*saltpeter.Window // windows whose names contain no wildcards
-	patterns  []*saltpeter.Window                          // windows whose names contain wildcards
+	exact     map[maintenanceWindowKey][]*model.Window // windows whose names contain no wildcards
+	patterns  []*model.Window                          // windows whose names contain wildcards
 
-	machineWindows []*saltpeter.Window // all windows for machines, with or without wildcards
+	machineWindows []*model.Window // all windows for machines, with or without wildcards
 }
 
 type maintenanceWindowKey struct {
-	scope saltpeter.Scope
+	scope model.Scope
 	name  string
 }
 
 func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
-	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[maintenanceWindowKey][]*saltpeter.Window{}}
+	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[maintenanceWindowKey][]*model.Window{}}
 	windows := v.Windows()
 	for i := range windows {
 		w := &windows[i]
 		if w.End() != 0 && w.End() <= x.nowMillis {
 			continue
 		}
-		if w.Scope == saltpeter.ScopeMachine {
+		if w.Scope == model.ScopeMachine {
 			x.machineWindows = append(x.machineWindows, w)
 		}
 		if w.Pattern {
@@ -48,13 +48,13 @@ func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
 }
 
 // forJob returns the current and future maintenance windows and pauses that cover a job, in no particular order.
-func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.Window) {
+func (x *maintenanceWindowIndex) forJob(job, group string) (found []*model.Window) {
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
 
 	keys := []maintenanceWindowKey{
-		{scope: saltpeter.ScopeAll}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job},
+		{scope: model.ScopeAll}, {model.ScopeGroup, group}, {model.ScopeJob, job},
 	}
 	for _, key := range keys {
 		found = append(found, x.exact[key]...)
@@ -69,7 +69,7 @@ func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.W
 
 // activeForJob returns the maintenance window that blocks a job now, or nil if there is none. Of several windows, it
 // returns the one that ends last. It ignores pauses.
-func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance *saltpeter.Window) {
+func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance *model.Window) {
 	for _, w := range x.forJob(job, group) {
 		if !w.Pause && w.ActiveAt(x.nowMillis) {
 			maintenance = laterEnding(maintenance, w)
@@ -79,14 +79,14 @@ func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance *s
 }
 
 // activeForMachine returns an active maintenance window that covers machine, or nil if there is none.
-func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Window {
+func (x *maintenanceWindowIndex) activeForMachine(machine string) *model.Window {
 	return x.forMachineAt(machine, x.nowMillis)
 }
 
 // forMachineAt returns the maintenance window that will cover the given machine at a future time, or nil if there is
 // none. Of several, it returns the one that ends last. The time is in Unix milliseconds.
-func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) (found *saltpeter.Window) {
-	key := maintenanceWindowKey{saltpeter.ScopeMachine, machine}
+func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) (found *model.Window) {
+	key := maintenanceWindowKey{model.ScopeMachine, machine}
 	for _, w := range slices.Concat(x.exact[key], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(millis) {
 			found = laterEnding(found, w)
@@ -100,7 +100,7 @@ const farFuture = int64(1) << 62
 
 // laterEnding returns the window that ends later, or current if they end together. A window without an end counts as
 // the latest. current may be nil.
-func laterEnding(current, candidate *saltpeter.Window) *saltpeter.Window {
+func laterEnding(current, candidate *model.Window) *model.Window {
 	switch {
 	case current == nil:
 		return candidate
@@ -116,7 +116,7 @@ func laterEnding(current, candidate *saltpeter.Window) *saltpeter.Window {
 // nextStartOutsideMaintenance returns the schedule's next time that is outside all maintenance windows and pauses. The
 // search begins after afterUnix, and times are in Unix seconds. It returns false if there is no such time.
 func nextStartOutsideMaintenance(
-	schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64,
+	schedule *cronexpr.Schedule, windows []*model.Window, afterUnix int64,
 ) (atUnix int64, due bool) {
 	atUnix, due = schedule.NextUnix(afterUnix)
 	for due {
@@ -138,7 +138,7 @@ func nextStartOutsideMaintenance(
 
 // firstTimeOutsideMaintenance returns the first time in [startMillis, endMillis) that no maintenance window or pause
 // covers, or 0 if there is none.
-func firstTimeOutsideMaintenance(windows []*saltpeter.Window, startMillis, endMillis int64) int64 {
+func firstTimeOutsideMaintenance(windows []*model.Window, startMillis, endMillis int64) int64 {
 	at := startMillis
 	for at != 0 && at < endMillis {
 		w := findWindowActiveAt(windows, at)
@@ -152,20 +152,20 @@ func firstTimeOutsideMaintenance(windows []*saltpeter.Window, startMillis, endMi
 
 // skipReasonAt returns the reason why a job can't start at the given time: SkipPaused or SkipMaintenance. It returns 0
 // if none of the windows is active at that time.
-func skipReasonAt(windows []*saltpeter.Window, atMillis int64) saltpeter.SkipReason {
+func skipReasonAt(windows []*model.Window, atMillis int64) model.SkipReason {
 	w := findWindowActiveAt(windows, atMillis)
 	switch {
 	case w == nil:
 		return 0
 	case w.Pause:
-		return saltpeter.SkipPaused
+		return model.SkipPaused
 	default:
-		return saltpeter.SkipMaintenance
+		return model.SkipMaintenance
 	}
 }
 
 // findWindowActiveAt returns the first of the windows that is active at the given time, or nil if none is.
-func findWindowActiveAt(windows []*saltpeter.Window, atMillis int64) *saltpeter.Window {
+func findWindowActiveAt(windows []*model.Window, atMillis int64) *model.Window {
 	for _, w := range windows {
 		if w.ActiveAt(atMillis) {
 			return w

@@ -13,14 +13,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 const (
@@ -36,7 +36,7 @@ type Watcher struct {
 	State *fsm.Store
 	Term  uint64 // the Raft term in which this node leads
 	// IsRunning reports whether a target's machine has confirmed to this leader that its command still runs.
-	IsRunning func(saltpeter.TargetRef) bool
+	IsRunning func(model.TargetRef) bool
 	// HasHadSuspect reports whether a run has had to wait because Salt might disagree about one of its machines.
 	HasHadSuspect func(run uint64) bool
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
@@ -45,13 +45,13 @@ type Watcher struct {
 	Salt func() string
 	Wall func() time.Time // returns the wall-clock time
 	// Retention returns the warnings about history that is deleted early.
-	Retention func() []saltpeter.Alert
+	Retention func() []model.Alert
 	// Backlog returns the work that waits on all nodes.
 	Backlog func() backlog.ByJob
 	// Masters returns the status of the Salt masters.
 	Masters func(context.Context) []api.SaltMaster
 	// ProblemSince returns since when this node has seen an alert's cause, even as a follower, or else the zero time.
-	ProblemSince func(saltpeter.Alert) time.Time
+	ProblemSince func(model.Alert) time.Time
 	// RefusesOutput reports whether this node's disk is too full for output, behind which results then wait.
 	RefusesOutput func() bool
 
@@ -67,7 +67,7 @@ type Watcher struct {
 }
 
 type alertKey struct {
-	kind saltpeter.AlertKind
+	kind model.AlertKind
 	name string
 }
 
@@ -99,17 +99,17 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 	return nil
 }
 
-func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
+func sameAlert(a, b model.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
 
 // isUpToDate reports whether the open alert is the wanted one, and has gone to all of its channels.
-func isUpToDate(wanted, open saltpeter.Alert) bool {
+func isUpToDate(wanted, open model.Alert) bool {
 	isMissing := func(channel string) bool { return !slices.Contains(open.Channels, channel) }
 	return sameAlert(wanted, open) && !slices.ContainsFunc(wanted.Channels, isMissing)
 }
 
 // activeClusterAlerts returns the active alerts that concern the cluster rather than a job.
-func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
-	view.Alerts(func(a saltpeter.JobAlert) bool {
+func activeClusterAlerts(view *fsm.View) (alerts []model.Alert) {
+	view.Alerts(func(a model.JobAlert) bool {
 		if a.Job != "" {
 			return false // the cluster's alerts come first, so there are no more
 		}
@@ -122,8 +122,8 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 // desiredClusterAlerts returns the cluster alerts that should be active now, sorted by kind and name. To avoid
 // flapping, most alerts are raised or cleared only after debounceDelay.
 func (w *Watcher) desiredClusterAlerts(
-	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
-) []saltpeter.Alert {
+	ctx context.Context, view *fsm.View, active []model.Alert,
+) []model.Alert {
 	problems, expected := w.detectProblems(ctx)
 	detected := slices.Concat(w.detectOverload(view, active), problems, forgottenMaintenanceAlerts(view, w.Wall()))
 	for i := range detected {
@@ -131,10 +131,10 @@ func (w *Watcher) desiredClusterAlerts(
 	}
 	if len(view.Settings().Notify) == 0 {
 		// Only jobs have channels, so clear the alerts that can't concern them at once.
-		active = slices.DeleteFunc(slices.Clone(active), func(a saltpeter.Alert) bool {
-			return a.Kind != saltpeter.AlertOverload && a.Kind != saltpeter.AlertDisk
+		active = slices.DeleteFunc(slices.Clone(active), func(a model.Alert) bool {
+			return a.Kind != model.AlertOverload && a.Kind != model.AlertDisk
 		})
-		detected = slices.DeleteFunc(detected, func(a saltpeter.Alert) bool {
+		detected = slices.DeleteFunc(detected, func(a model.Alert) bool {
 			return len(a.Channels) == 0 && !containsAlert(active, a)
 		})
 	}
@@ -143,7 +143,7 @@ func (w *Watcher) desiredClusterAlerts(
 	// The pending map replaces w.pendingSince below, so an alert that is not noted in this check loses its wait.
 	now := time.Now()
 	pending := map[alertKey]time.Time{}
-	debounce := func(a saltpeter.Alert) (isDue bool) {
+	debounce := func(a model.Alert) (isDue bool) {
 		key := alertKey{a.Kind, a.Name}
 		since, known := w.pendingSince[key]
 		if !known {
@@ -154,10 +154,10 @@ func (w *Watcher) desiredClusterAlerts(
 		}
 		pending[key] = since
 		// Alerts about maintenance windows don't wait.
-		return a.Kind == saltpeter.AlertMaintenance || now.Sub(since) >= debounceDelay
+		return a.Kind == model.AlertMaintenance || now.Sub(since) >= debounceDelay
 	}
 
-	debounceCauses := func(a saltpeter.Alert) (areDue bool) {
+	debounceCauses := func(a model.Alert) (areDue bool) {
 		areDue = true
 		for _, cause := range health.CausesOf(a) {
 			areDue = debounce(cause) && areDue
@@ -166,11 +166,11 @@ func (w *Watcher) desiredClusterAlerts(
 	}
 
 	// Keep or raise the alerts for the current problems.
-	var next []saltpeter.Alert
+	var next []model.Alert
 	for _, a := range detected {
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
-		hasDeadline := a.Kind == saltpeter.AlertHistory
-		hasWaited := a.Kind == saltpeter.AlertChannel || a.Kind == saltpeter.AlertOverload
+		hasDeadline := a.Kind == model.AlertHistory
+		hasWaited := a.Kind == model.AlertChannel || a.Kind == model.AlertOverload
 		if containsAlert(active, a) || hasDeadline || hasWaited || (!containsAlert(expected, a) && debounceCauses(a)) {
 			next = append(next, a)
 		}
@@ -188,20 +188,20 @@ func (w *Watcher) desiredClusterAlerts(
 	w.pendingSince = pending
 
 	// The replicated state stores the alerts in this order.
-	slices.SortFunc(next, func(x, y saltpeter.Alert) int {
+	slices.SortFunc(next, func(x, y model.Alert) int {
 		return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name))
 	})
 	return next
 }
 
 // containsAlert reports whether alerts has an alert with the same kind and name as a.
-func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
-	return slices.ContainsFunc(alerts, func(b saltpeter.Alert) bool { return sameAlert(a, b) })
+func containsAlert(alerts []model.Alert, a model.Alert) bool {
+	return slices.ContainsFunc(alerts, func(b model.Alert) bool { return sameAlert(a, b) })
 }
 
 // firstSeen returns when a problem began that the previous check didn't find. A new leader may have seen it as a
 // follower. Without that, a fault that keeps changing the leader would never last a minute.
-func (w *Watcher) firstSeen(alert saltpeter.Alert) time.Time {
+func (w *Watcher) firstSeen(alert model.Alert) time.Time {
 	if isFirstCheck := w.pendingSince == nil; isFirstCheck && w.ProblemSince != nil {
 		return cmp.Or(w.ProblemSince(alert), time.Now())
 	}
@@ -209,15 +209,15 @@ func (w *Watcher) firstSeen(alert saltpeter.Alert) time.Time {
 }
 
 // addChannels names all channels that should have the alert, so that one which is added later gets it too.
-func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
+func (w *Watcher) addChannels(view *fsm.View, alert *model.Alert) {
 	if !view.RulesActive(fsm.CodeRules7) {
 		return
 	}
 	channels := slices.Concat(alert.Channels, view.Settings().Notify)
 	switch alert.Kind {
-	case saltpeter.AlertDisk:
+	case model.AlertDisk:
 		channels = append(channels, w.stalledChannels...)
-	case saltpeter.AlertChannel:
+	case model.AlertChannel:
 		channels = slices.DeleteFunc(channels, func(name string) bool { return name == alert.Name })
 	}
 	slices.Sort(channels)
@@ -225,7 +225,7 @@ func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
 }
 
 // detectProblems returns the alerts of the cluster's health checks, and those of them that another event explains.
-func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []saltpeter.Alert) {
+func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []model.Alert) {
 	view := w.State.View()
 	status, hosts := w.Cluster(ctx)
 	sources := health.Sources{Masters: w.Masters, SaltProblem: w.Salt, Retention: w.Retention}
@@ -242,15 +242,15 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []saltpe
 	}
 
 	// An older leader couldn't word the kinds that are newer than its rules.
-	alerts = slices.DeleteFunc(alerts, func(a saltpeter.Alert) bool {
+	alerts = slices.DeleteFunc(alerts, func(a model.Alert) bool {
 		switch a.Kind {
-		case saltpeter.AlertLeader, saltpeter.AlertOverload:
+		case model.AlertLeader, model.AlertOverload:
 			return true // each node reports the former, and detectOverload decides on the latter
-		case saltpeter.AlertChannel: // the alert about a single channel has nowhere to go
+		case model.AlertChannel: // the alert about a single channel has nowhere to go
 			return len(view.Settings().Channels) < 2 || !view.RulesActive(fsm.CodeRules6)
-		case saltpeter.AlertNode:
+		case model.AlertNode:
 			return !view.RulesActive(fsm.CodeRules6)
-		case saltpeter.AlertDisk, saltpeter.AlertHealth:
+		case model.AlertDisk, model.AlertHealth:
 			return !view.RulesActive(fsm.CodeRules7)
 		default:
 			return false

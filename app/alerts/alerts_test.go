@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Each alert about the cluster names the affected nodes and the cause.
@@ -34,18 +34,18 @@ func TestDetectProblems(t *testing.T) {
 		voters, canLose int
 		hosts           map[string]health.HostReport
 		saltProblem     string
-		kind            saltpeter.AlertKind
+		kind            model.AlertKind
 		text            string
 	}{
 		{3, 1, nil, "", "", ""},
 		{2, 0, nil, "", "", ""},
-		{3, 1, map[string]health.HostReport{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate,
+		{3, 1, map[string]health.HostReport{"2": {Certificate: "it expired"}}, "", model.AlertCertificate,
 			"The API certificate needs renewing on sp-2 (it expired)"},
-		{3, 1, map[string]health.HostReport{"1": {Errors: 1}, "2": {Errors: 2}}, "", saltpeter.AlertConfig,
+		{3, 1, map[string]health.HostReport{"1": {Errors: 1}, "2": {Errors: 2}}, "", model.AlertConfig,
 			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), " +
 				"sp-2 (2 errors)"},
-		{3, 0, nil, "", saltpeter.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
-		{3, 1, nil, "refused", saltpeter.AlertSalt, "No machine can be reached: refused"},
+		{3, 0, nil, "", model.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
+		{3, 1, nil, "refused", model.AlertSalt, "No machine can be reached: refused"},
 	} {
 		cl = api.Cluster{
 			Leader:  "sp-1",
@@ -79,7 +79,7 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 
 	got, _ := w.detectProblems(t.Context())
 
-	if len(got) != 1 || got[0].Kind != saltpeter.AlertState || got[0].Name != "sp-2" {
+	if len(got) != 1 || got[0].Kind != model.AlertState || got[0].Name != "sp-2" {
 		t.Errorf("problems = %+v, want one about the state of sp-2", got)
 	}
 }
@@ -134,10 +134,10 @@ func (p storeProposer) Propose(_ context.Context, _ cluster.Priority, c fsm.Comm
 
 // startWatch runs a Watcher in the background, on a new store with the given jobs and a notification channel. Call stop
 // to end it.
-func startWatch(t *testing.T, saltProblem func() string, jobs ...*saltpeter.Job) (store *apptest.Store, stop func()) {
+func startWatch(t *testing.T, saltProblem func() string, jobs ...*model.Job) (store *apptest.Store, stop func()) {
 	store = apptest.NewStore(t, nil)
 	store.Activate(jobs...)
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	settings.Notify = []string{"ops"}
 	encoded, err := json.Marshal(settings)
 	if err != nil {
@@ -191,12 +191,12 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 		j.Notify, j.FinishWithin = []string{"ops"}, time.Hour
 		store, stop := startWatch(t, func() string { return "" }, j)
 		defer stop()
-		store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 		now := time.Now()
 		for name, until := range map[string]int64{"db": 0, "web": now.Add(48 * time.Hour).UnixMilli()} {
 			store.MustApply(&fsm.SetWindow{
-				Window: saltpeter.Window{
-					Scope:       saltpeter.ScopeGroup,
+				Window: model.Window{
+					Scope:       model.ScopeGroup,
 					Name:        name,
 					FromMillis:  now.UnixMilli(),
 					UntilMillis: until,
@@ -221,7 +221,7 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 				store.MustApply(reports)
 			}
 			got := ""
-			store.View().Alerts(func(a saltpeter.JobAlert) bool {
+			store.View().Alerts(func(a model.JobAlert) bool {
 				got += a.Job + " " + string(a.Kind)
 				if a.Job == "" {
 					got += " " + a.Name + ": " + a.Text
@@ -244,7 +244,7 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 		w := Watcher{
 			State: store.Store, Wall: time.Now, Salt: noProblem,
 			Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
-			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
+			Retention: func() []model.Alert { return []model.Alert{{Kind: model.AlertHistory}} },
 		}
 		if got := w.desiredClusterAlerts(t.Context(), store.View(), nil); len(got) != 1 {
 			t.Errorf("alerts at the first check = %+v, want 1", got)

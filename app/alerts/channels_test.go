@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestWatchReportsChannelThatFailsForOneMinute(t *testing.T) {
@@ -15,16 +15,16 @@ func TestWatchReportsChannelThatFailsForOneMinute(t *testing.T) {
 		store, stop := startWatch(t, func() string { return "" })
 		defer stop()
 		settings := *store.View().Settings()
-		settings.Channels = []saltpeter.Channel{{Name: "dba"}, {Name: "ops"}}
+		settings.Channels = []model.Channel{{Name: "dba"}, {Name: "ops"}}
 		encoded, err := json.Marshal(settings)
 		if err != nil {
 			t.Fatal(err)
 		}
 		store.MustApply(&fsm.ApplyConfig{ID: "3", Last: true, Settings: encoded})
 		since := time.Now().UnixMilli()
-		alertsAfter := func(problem string, wait time.Duration) []saltpeter.Alert {
-			for _, name := range []string{saltpeter.ReaderOfChannel("dba"), saltpeter.OutputReaderOfChannel("dba")} {
-				reader := saltpeter.FeedReader{Name: name, Next: 1000, Problem: problem, Since: since}
+		alertsAfter := func(problem string, wait time.Duration) []model.Alert {
+			for _, name := range []string{model.ReaderOfChannel("dba"), model.OutputReaderOfChannel("dba")} {
+				reader := model.FeedReader{Name: name, Next: 1000, Problem: problem, Since: since}
 				store.MustApply(&fsm.MoveReader{Reader: reader})
 			}
 			time.Sleep(wait)

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // withoutReboots leaves out the findings that exist only because a job is rebooting the hosts of nodes.
@@ -34,7 +34,7 @@ func withoutReboots(checks []api.Check, status *api.Cluster, view *fsm.View) []a
 		return !slices.Contains(rebooting, n.Name)
 	})
 	return slices.DeleteFunc(slices.Clone(checks), func(c api.Check) bool {
-		lacksReserve := c.Alert != nil && c.Alert.Kind == saltpeter.AlertQuorum
+		lacksReserve := c.Alert != nil && c.Alert.Kind == model.AlertQuorum
 		return slices.Contains(absent, c.Node) || (lacksReserve && !hasOtherFault) ||
 			(c.Check == "salt" && rebootsAllMasters)
 	})
@@ -48,7 +48,7 @@ func withoutMastersOfAbsentNodes(checks []api.Check, status *api.Cluster, view *
 			absent = append(absent, m.Name)
 		}
 	}
-	hasNoMaster := containsAlert(health.AlertsOf(checks), saltpeter.Alert{Kind: saltpeter.AlertSalt})
+	hasNoMaster := containsAlert(health.AlertsOf(checks), model.Alert{Kind: model.AlertSalt})
 	return slices.DeleteFunc(slices.Clone(checks), func(c api.Check) bool {
 		if c.Alert == nil {
 			return false

@@ -6,24 +6,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // beginReboot lets a job reboot a machine, and returns the number of its run.
 func beginReboot(store *apptest.Store, machine, host string) uint64 {
-	run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "patch", Key: "k"}}).(fsm.RunStarted).Run
+	run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "patch", Key: "k"}}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{machine}})
 	launch := store.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
-	ref := saltpeter.TargetRef{Run: run}
-	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, Host: host, InitStart: "1"}
-	for _, nonce := range []saltpeter.Nonce{{1}, {2}} {
-		store.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Sight: wrapper}})
-		result := []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}
-		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
+	ref := model.TargetRef{Run: run}
+	wrapper := model.WrapperInfo{Launch: launch.ID, Machine: machine, Host: host, InitStart: "1"}
+	for _, nonce := range []model.Nonce{{1}, {2}} {
+		store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Sight: wrapper}})
+		result := []model.Update{{Kind: model.UpdateResult, Seq: 1}}
+		store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 	}
 	return run
 }
@@ -42,7 +42,7 @@ func TestNodeIsNotMissedWhileItsHostReboots(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				patch := apptest.NewJob("patch")
-				patch.Reboot = &saltpeter.Reboot{Command: "go down"}
+				patch.Reboot = &model.Reboot{Command: "go down"}
 				r := newLeaderRig(t, patch)
 				status := api.Cluster{Leader: "n3", Voters: 3}
 				for _, node := range []string{"n1", "n2", "n3"} {
@@ -56,8 +56,8 @@ func TestNodeIsNotMissedWhileItsHostReboots(t *testing.T) {
 				r.lead()
 
 				r.expect(15*time.Minute, test.during...)
-				end := saltpeter.TargetEnd{From: saltpeter.Started, State: saltpeter.Failed, Step: saltpeter.StepBoot}
-				r.store.MustApply(&fsm.EndTargets{Run: run, Ends: []saltpeter.TargetEnd{end}})
+				end := model.TargetEnd{From: model.Started, State: model.Failed, Step: model.StepBoot}
+				r.store.MustApply(&fsm.EndTargets{Run: run, Ends: []model.TargetEnd{end}})
 				r.expect(2*time.Minute, test.afterwards...)
 			})
 		})
@@ -101,7 +101,7 @@ func TestRebootHidesNothingThatItsNodeReports(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				patch := apptest.NewJob("patch")
-				patch.Reboot = &saltpeter.Reboot{Command: "go down"}
+				patch.Reboot = &model.Reboot{Command: "go down"}
 				r := newLeaderRig(t, patch)
 				r.store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: "n1", Name: "n1"}})
 				status := api.Cluster{Members: []api.ClusterMember{{Member: api.Member{ID: "n1", Name: "n1"}}}}

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // forgottenMaintenanceAlerts returns an alert for each thing that a window without an end time has stopped for a day,
 // unless that window is meant to last.
-func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
+func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []model.Alert) {
 	for _, window := range view.Windows() {
 		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
 		if window.End() != 0 || isRecent || isMeantToLast(view, &window, now) {
@@ -48,7 +48,7 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpet
 		if window.Pause {
 			text += ". End it with: " + plain.SpctlCommand("jobs resume", window.Name, "--force")
 		}
-		alert := saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: name, Text: text}
+		alert := model.Alert{Kind: model.AlertMaintenance, Name: name, Text: text}
 		if !containsAlert(alerts, alert) {
 			alerts = append(alerts, alert)
 		}
@@ -58,17 +58,17 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpet
 
 // isMeantToLast reports whether w needs no reminder. That holds for a machine that the configuration files list. It
 // also holds for a pause, unless a resume has left it standing or its token has ended.
-func isMeantToLast(view *fsm.View, w *saltpeter.Window, now time.Time) bool {
+func isMeantToLast(view *fsm.View, w *model.Window, now time.Time) bool {
 	if !w.Pause {
-		return w.File && w.Scope == saltpeter.ScopeMachine
+		return w.File && w.Scope == model.ScopeMachine
 	}
 	if _, exists := view.Job(w.Name); !exists {
 		return true
 	}
-	tokens := slices.DeleteFunc(slices.Clone(view.Tokens()), func(t saltpeter.Token) bool {
+	tokens := slices.DeleteFunc(slices.Clone(view.Tokens()), func(t model.Token) bool {
 		return t.IsSession() || !w.IsOwnedBy("token "+t.Name)
 	})
 	hadToken := len(tokens) > 0 || strings.HasPrefix(w.Owner, "token ") // old tokens are deleted
-	hasToken := slices.ContainsFunc(tokens, func(t saltpeter.Token) bool { return t.ValidAt(now.UnixMilli()) })
+	hasToken := slices.ContainsFunc(tokens, func(t model.Token) bool { return t.ValidAt(now.UnixMilli()) })
 	return !w.LeftStanding && hasToken == hadToken
 }

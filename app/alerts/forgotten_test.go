@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestPauseIsReportedOnceItsTokenHasEndedOrAResumeHasLeftIt(t *testing.T) {
@@ -21,9 +21,9 @@ func TestPauseIsReportedOnceItsTokenHasEndedOrAResumeHasLeftIt(t *testing.T) {
 		}
 	}
 	for i, job := range []string{"kept", "left", "orphan"} {
-		token := saltpeter.Token{Name: job, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1, byte(i)}}
+		token := model.Token{Name: job, Role: model.RoleOperator, Hash: model.Digest{1, byte(i)}}
 		applyAs("admin", &fsm.PutToken{Token: token})
-		applyAs(job, &fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: job, Pause: true}})
+		applyAs(job, &fsm.SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: job, Pause: true}})
 	}
 	assertAlerts := func(after time.Duration, want ...string) {
 		t.Helper()
@@ -37,11 +37,11 @@ func TestPauseIsReportedOnceItsTokenHasEndedOrAResumeHasLeftIt(t *testing.T) {
 	}
 	assertAlerts(25 * time.Hour)
 
-	applyAs("admin", &fsm.LiftWindow{Scope: saltpeter.ScopeJob, Name: "left", Pause: true})
-	applyAs("admin", &fsm.RevokeToken{Hash: saltpeter.Digest{1, 2}})
+	applyAs("admin", &fsm.LiftWindow{Scope: model.ScopeJob, Name: "left", Pause: true})
+	applyAs("admin", &fsm.RevokeToken{Hash: model.Digest{1, 2}})
 	assertAlerts(23 * time.Hour)
 	assertAlerts(25*time.Hour, "pause of job left", "pause of job orphan")
 
-	applyAs("left", &fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "left", Pause: true}})
+	applyAs("left", &fsm.SetWindow{Window: model.Window{Scope: model.ScopeJob, Name: "left", Pause: true}})
 	assertAlerts(25*time.Hour, "pause of job orphan")
 }

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // The replicated state knows each job's problems, and which of them have been reported. This file decides when to
@@ -151,7 +151,7 @@ func channelsToRemind(view *fsm.View, now time.Time) (names []string) {
 		if channel.Remind == 0 || view.RemindedMillis(channel.Name) > dueBefore {
 			continue
 		}
-		view.Alerts(func(alert saltpeter.JobAlert) bool {
+		view.Alerts(func(alert model.JobAlert) bool {
 			isDue := alert.Millis <= dueBefore && slices.Contains(alert.Channels, channel.Name)
 			if isDue {
 				names = append(names, channel.Name)

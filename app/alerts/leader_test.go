@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // leaderRig is a single node whose cluster alerts go to "ops". Its job "j" notifies "dba", and must end in a second.
@@ -27,12 +27,12 @@ type leaderRig struct {
 	checked              int
 }
 
-func newLeaderRig(t *testing.T, others ...*saltpeter.Job) *leaderRig {
+func newLeaderRig(t *testing.T, others ...*model.Job) *leaderRig {
 	job := apptest.NewJob("j")
 	job.Notify = []string{"dba"}
 	job.FinishWithin = time.Second
 	noProblem := func() string { return "" }
-	store, stop := startWatch(t, noProblem, append([]*saltpeter.Job{job}, others...)...)
+	store, stop := startWatch(t, noProblem, append([]*model.Job{job}, others...)...)
 	stop()
 
 	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
@@ -76,9 +76,9 @@ func (r *leaderRig) expect(d time.Duration, want ...string) {
 
 // grant lets the command of run 1 start on one of its machines.
 func (r *leaderRig) grant(target int) {
-	t, _ := r.store.View().Target(saltpeter.TargetRef{Run: 1, Target: uint32(target)})
-	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine}
-	request := saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Sight: wrapper}
+	t, _ := r.store.View().Target(model.TargetRef{Run: 1, Target: uint32(target)})
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine}
+	request := model.GrantRequest{Ref: t.Ref, Nonce: model.Nonce{1}, Sight: wrapper}
 	r.store.MustApply(&fsm.StartTarget{Ask: request})
 }
 
@@ -87,8 +87,8 @@ func (r *leaderRig) blockStarts(job string) {
 	status, _ := r.store.View().Job(job)
 	for range minBlockedStarts {
 		time.Sleep(time.Second)
-		claim := saltpeter.Claim{Job: job, Digest: status.Digest, Tick: time.Now().Unix(), Cause: saltpeter.CauseTick}
-		r.store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+		claim := model.Claim{Job: job, Digest: status.Digest, Tick: time.Now().Unix(), Cause: model.CauseTick}
+		r.store.MustApply(&fsm.ClaimRuns{Claims: []model.Claim{claim}})
 	}
 }
 
@@ -116,8 +116,8 @@ func TestNewLeaderHoldsBackRunOnlyWhileResultMayWait(t *testing.T) {
 			frequent.Notify = []string{"dba"}
 			r := newLeaderRig(t, frequent)
 			r.Term = tt.term
-			r.IsRunning = func(ref saltpeter.TargetRef) bool { return tt.commands[ref.Target] != 's' }
-			r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+			r.IsRunning = func(ref model.TargetRef) bool { return tt.commands[ref.Target] != 's' }
+			r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: "k"}})
 			if machines := []string{"m1", "m2"}[:len(tt.commands)]; len(machines) > 0 {
 				r.store.MustApply(&fsm.SetTargets{Run: 1, Last: true, Machines: machines, Launch: true})
 			}
@@ -153,7 +153,7 @@ func TestFullDiskIsReportedInPlaceOfTheRunsThatItDelays(t *testing.T) {
 		r.expect(time.Minute)
 		r.expect(10*time.Second, "disk[ops]")
 
-		r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		r.store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 		r.expect(time.Hour, "disk[dba]")
 
 		r.isDiskFull.Store(false)
@@ -166,7 +166,7 @@ func TestNewLeaderCountsWhatItSawAsFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLeaderRig(t)
 		r.isDiskFull.Store(true)
-		r.ProblemSince = func(saltpeter.Alert) time.Time { return time.Now().Add(-time.Minute) }
+		r.ProblemSince = func(model.Alert) time.Time { return time.Now().Add(-time.Minute) }
 
 		r.lead()
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // overloadPeriod is a time in which every check has found too much work.
@@ -17,7 +17,7 @@ type overloadPeriod struct {
 }
 
 // detectOverload returns an alert if the cluster has had too much work for a minute, and that has cost a start.
-func (w *Watcher) detectOverload(view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+func (w *Watcher) detectOverload(view *fsm.View, active []model.Alert) []model.Alert {
 	if w.Backlog == nil || !view.RecordsBacklog() {
 		return nil
 	}
@@ -30,7 +30,7 @@ func (w *Watcher) detectOverload(view *fsm.View, active []saltpeter.Alert) []sal
 	}
 
 	if period.since.IsZero() {
-		period.since = w.firstSeen(saltpeter.Alert{Kind: saltpeter.AlertOverload})
+		period.since = w.firstSeen(model.Alert{Kind: model.AlertOverload})
 	}
 	for name, share := range shares {
 		if status, ok := view.Job(name); ok && share.LostStart {
@@ -41,13 +41,13 @@ func (w *Watcher) detectOverload(view *fsm.View, active []saltpeter.Alert) []sal
 	slices.Sort(period.channels)
 	period.channels = slices.Compact(period.channels)
 
-	alert := saltpeter.Alert{
-		Kind: saltpeter.AlertOverload, Text: strings.ToUpper(warning[:1]) + warning[1:], Channels: period.channels,
+	alert := model.Alert{
+		Kind: model.AlertOverload, Text: strings.ToUpper(warning[:1]) + warning[1:], Channels: period.channels,
 	}
 	hasChannel := len(period.channels)+len(view.Settings().Notify) > 0
 	isDue := hasChannel && period.lostStart && time.Since(period.since) >= debounceDelay
 	if !isDue && !containsAlert(active, alert) {
 		return nil
 	}
-	return []saltpeter.Alert{alert}
+	return []model.Alert{alert}
 }

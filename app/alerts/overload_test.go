@@ -8,17 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 func TestOverloadAlertsEachChannelOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		noProblem := func() string { return "" }
 		store, stop := startWatch(t, noProblem,
-			&saltpeter.Job{Name: "a", Notify: []string{"db"}}, &saltpeter.Job{Name: "b", Notify: []string{"db", "web"}})
+			&model.Job{Name: "a", Notify: []string{"db"}}, &model.Job{Name: "b", Notify: []string{"db", "web"}})
 		stop()
 		var current atomic.Value
 		w := Watcher{

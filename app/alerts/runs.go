@@ -3,8 +3,8 @@ package alerts
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file decides when a run that hasn't ended is a problem.
@@ -54,7 +54,7 @@ func hangs(r *fsm.RunInProgress, now time.Time) bool {
 	if elapsed < r.Job.FinishWithin {
 		return false
 	}
-	runsCommand := r.Run.Counts[saltpeter.Granted]+r.Run.Counts[saltpeter.Started] > 0 || r.Run.State.Final()
+	runsCommand := r.Run.Counts[model.Granted]+r.Run.Counts[model.Started] > 0 || r.Run.State.Final()
 	isEndless := r.RunsWith.Timeout == 0 && runsCommand && elapsed >= minEndlessRun
 	return (r.BlockedStarts >= minBlockedStarts || isEndless) && elapsed.Milliseconds() >= hangFactor*r.UsualMillis
 }

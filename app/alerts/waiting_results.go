@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Results wait on the machines while the cluster has no leader, or no room for output. A run that seems to be in
@@ -96,7 +96,7 @@ func (w *Watcher) mayHaveEnded(view *fsm.View, num uint64) bool {
 func (w *Watcher) mayNotHang(view *fsm.View, num uint64) bool {
 	run, _ := view.Run(num)
 	commands := w.countInheritedCommands(view, num)
-	hasLaunched := run.Counts.Unfinished() > int(run.Counts[saltpeter.Waiting])
+	hasLaunched := run.Counts.Unfinished() > int(run.Counts[model.Waiting])
 	return run.Term != w.Term && (commands.unknown > 0 || (hasLaunched && commands.running == 0))
 }
 
@@ -110,8 +110,8 @@ func (w *Watcher) countInheritedCommands(view *fsm.View, num uint64) (commands i
 	if run, _ := view.Run(num); run.Term == w.Term {
 		return commands
 	}
-	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-		isInProgress := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.Back
+	view.TargetsOf(num, 0, func(t model.Target) bool {
+		isInProgress := t.State == model.Granted || t.State == model.Started || t.Back
 		switch {
 		case !isInProgress || t.GrantedMillis > w.takeoverMillis:
 		case w.IsRunning(t.Ref):

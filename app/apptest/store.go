@@ -12,10 +12,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -113,20 +113,20 @@ func (s *Store) Members() []cluster.Member { return nil }
 func (s *Store) HoldMembers(_ context.Context, f func([]cluster.Member) error) error { return f(nil) }
 
 // NewJob returns a job that runs on all machines at the start of every minute.
-func NewJob(name string) *saltpeter.Job {
-	return &saltpeter.Job{
+func NewJob(name string) *model.Job {
+	return &model.Job{
 		Name:        name,
 		Targets:     []string{"*"},
 		TargetType:  "glob",
 		UseWrapper:  true,
-		Start:       saltpeter.StartClaim,
+		Start:       model.StartClaim,
 		OutputLimit: 1 << 20,
-		Schedule:    saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Schedule:    model.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 	}
 }
 
 // Activate activates a configuration with the given jobs and the default settings. The jobs must be sorted by name.
-func (s *Store) Activate(jobs ...*saltpeter.Job) {
+func (s *Store) Activate(jobs ...*model.Job) {
 	s.t.Helper()
 	conf := &fsm.ApplyConfig{ID: rand.Text(), Last: true}
 	for _, j := range jobs {
@@ -135,9 +135,9 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 			s.t.Fatal(err)
 		}
 		s.MustApply(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
+		conf.Jobs = append(conf.Jobs, model.JobDigest{Name: j.Name, Digest: model.DigestOf(enc)})
 	}
-	settings, err := json.Marshal(saltpeter.DefaultSettings())
+	settings, err := json.Marshal(model.DefaultSettings())
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -146,24 +146,24 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 }
 
 // StartGrantedRun starts a manual run of the named job on a single machine, "m", and returns a reference to that
-// target. It also gives a wrapper permission to start the command. The wrapper's nonce is saltpeter.Nonce{1}.
+// target. It also gives a wrapper permission to start the command. The wrapper's nonce is model.Nonce{1}.
 //
 // This must be the first run in the store.
-func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
+func (s *Store) StartGrantedRun(job string) model.TargetRef {
 	s.t.Helper()
-	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+	s.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: "k"}})
 	return s.GrantFirstRun()
 }
 
 // GrantFirstRun is like StartGrantedRun, for a run that has already been created.
-func (s *Store) GrantFirstRun() saltpeter.TargetRef {
+func (s *Store) GrantFirstRun() model.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
-	ref := saltpeter.TargetRef{Run: 1}
-	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}
+	ref := model.TargetRef{Run: 1}
+	wrapper := model.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}
 	const requestNumber = 1
-	request := saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: requestNumber, Sight: wrapper}
+	request := model.GrantRequest{Ref: ref, Nonce: model.Nonce{1}, Ask: requestNumber, Sight: wrapper}
 	s.MustApply(&fsm.StartTarget{Ask: request})
 	return ref
 }

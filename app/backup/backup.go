@@ -17,16 +17,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	backupfile "github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	backupfile "github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -63,7 +63,7 @@ type Backups struct {
 	Wall    func() time.Time
 	Log     *slog.Logger
 	// FileSettings returns the settings in this node's configuration files. If it is nil, the active settings are used.
-	FileSettings func() saltpeter.Settings
+	FileSettings func() model.Settings
 }
 
 // RemoveTempFiles removes any temporary files that an interrupted restore left in dir. Call it at startup before
@@ -80,7 +80,7 @@ func RemoveTempFiles(dir string) error {
 // caught up with the leader.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
 	if !b.Serves {
-		return saltpeter.Errorf(saltpeter.CodeConflict,
+		return model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster: it has nothing to save")
 	}
 	if !opts.Stale {
@@ -97,7 +97,7 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 		Output:  opts.Output,
 	})
 	if errors.Is(err, outlog.ErrSegmentsMissing) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has not fetched all output yet").
+		return model.Errorf(model.CodeUnavailable, "this node has not fetched all output yet").
 			WithHint("ask another node, or save without output")
 	}
 	return err
@@ -105,10 +105,10 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 
 // Restore reads a backup from r, validates all of it, and then replaces the replicated state with it.
 func (b *Backups) Restore(
-	ctx context.Context, actor saltpeter.Actor, r io.Reader, opts api.RestoreOptions,
+	ctx context.Context, actor model.Actor, r io.Reader, opts api.RestoreOptions,
 ) (api.Restored, error) {
 	if !b.Serves {
-		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster").
+		return api.Restored{}, model.Errorf(model.CodeConflict, "this node is not a member of a cluster").
 			WithHint("start a cluster with: spctl cluster init")
 	}
 	if err := b.Peers.Barrier(ctx); err != nil {
@@ -165,7 +165,7 @@ func (b *Backups) Restore(
 
 	// Check that this cluster can take the backup.
 	if meta.Cluster != view.ClusterID() && !opts.Foreign {
-		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s",
+		return result, model.Errorf(model.CodeConflict, "the backup is from cluster %s, this is cluster %s",
 			meta.Cluster, view.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
@@ -224,14 +224,14 @@ func receiveBackup(
 func explainReceiveError(err error, savedByVersion string) error {
 	switch {
 	case errors.Is(err, errDiskFull):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+		return model.Errorf(model.CodeConflict, "%w", err).
 			WithHint("make room on this node, or ask another; nothing was changed")
 	case errors.Is(err, backupfile.ErrNewerFormat), errors.Is(err, fsm.ErrNewer):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return model.Errorf(model.CodeInvalid, "%w", err).
 			WithHint("it was saved by version %s, this is %s: upgrade first", savedByVersion, buildinfo.Version())
 	case errors.Is(err, backupfile.ErrNotBackup), errors.Is(err, backupfile.ErrDamaged),
 		errors.Is(err, fsm.ErrSnapshot):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return model.Errorf(model.CodeInvalid, "%w", err).
 			WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:
 		return fmt.Errorf("receive the backup: %w", err)
@@ -241,7 +241,7 @@ func explainReceiveError(err error, savedByVersion string) error {
 // commitRestore replaces the replicated state with the validated backup in file. It fails if the state's epoch is no
 // longer expectedEpoch, which means that another restore or a recovery came first.
 func (b *Backups) commitRestore(
-	ctx context.Context, actor saltpeter.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
+	ctx context.Context, actor model.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
 ) (fsm.Restored, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)

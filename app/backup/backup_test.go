@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeNode is the leader, "a", of a two-node cluster. The other member, "b", exists only as a node record.
@@ -89,9 +89,9 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	n := newFakeNode(t)
 	n.setPeerVersion(int(fsm.NewestCode))
 	n.MustApply(&fsm.PutToken{
-		Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))},
+		Token: model.Token{Name: "ann", Role: model.RoleViewer, Hash: model.DigestOf([]byte("x"))},
 	})
-	actor := saltpeter.Actor{Name: "ann"}
+	actor := model.Actor{Name: "ann"}
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	for _, dryRun := range []bool{true, false} {
 		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()),
 			api.RestoreOptions{DryRun: dryRun})
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || n.AppliedIndex() != index {
+		if model.CodeOf(err) != model.CodeConflict || n.AppliedIndex() != index {
 			t.Errorf("dry run %t: error = %v, want CodeConflict and nothing applied", dryRun, err)
 		}
 	}
@@ -125,9 +125,9 @@ func TestRestoreNeedsDiskSpaceOnEveryNode(t *testing.T) {
 		n.freeSpace = map[string]uint64{"a": 1 << 30, "b": 1 << 30}
 		n.freeSpace[fullNode] = uint64(saved.Len())
 		for _, dryRun := range []bool{true, false} {
-			_, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, bytes.NewReader(saved.Bytes()),
+			_, err := n.Backups.Restore(t.Context(), model.Actor{}, bytes.NewReader(saved.Bytes()),
 				api.RestoreOptions{DryRun: dryRun})
-			if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), want) ||
+			if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), want) ||
 				n.AppliedIndex() != index {
 				t.Errorf("disk full on %s, dry run %t: error = %v, want CodeConflict and nothing applied",
 					fullNode, dryRun, err)
@@ -154,11 +154,11 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	const size = 50_000
 	n, empty := newFakeNode(t), newFakeNode(t)
 	n.Activate(apptest.NewJob("j"))
-	updates := []saltpeter.Update{
-		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: saltpeter.UpdateResult, Seq: 2},
+	updates := []model.Update{
+		{Kind: model.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: model.UpdateResult, Seq: 2},
 	}
 	n.MustApply(&fsm.Report{
-		Reports: []saltpeter.Report{{Ref: n.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}},
+		Reports: []model.Report{{Ref: n.StartGrantedRun("j"), Nonce: model.Nonce{1}, Updates: updates}},
 	})
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
@@ -166,13 +166,13 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	}
 	for target, hasOutput := range map[*fakeNode]bool{n: true, empty: false} {
 		target.setPeerVersion(int(fsm.NewestCode))
-		target.FileSettings = func() saltpeter.Settings {
-			settings := saltpeter.DefaultSettings()
+		target.FileSettings = func() model.Settings {
+			settings := model.DefaultSettings()
 			settings.OutputTotal = 1000
 			return settings
 		}
 		backup := bytes.NewReader(saved.Bytes())
-		got, err := target.Backups.Restore(t.Context(), saltpeter.Actor{}, backup, api.RestoreOptions{DryRun: true})
+		got, err := target.Backups.Restore(t.Context(), model.Actor{}, backup, api.RestoreOptions{DryRun: true})
 		if err != nil || (got.Deletes.Output > 0) != hasOutput {
 			t.Errorf("output exists = %t: deletes %+v, %v, want output counted only if it exists",
 				hasOutput, got.Deletes, err)
@@ -185,19 +185,19 @@ func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
 	n.setPeerVersion(int(fsm.NewestCode))
 	n.Activate(apptest.NewJob("j"))
 	for _, key := range []string{"a", "b", "c"} {
-		started := n.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}})
+		started := n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: key}})
 		n.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	n.FileSettings = func() saltpeter.Settings {
-		settings := saltpeter.DefaultSettings()
+	n.FileSettings = func() model.Settings {
+		settings := model.DefaultSettings()
 		settings.HistoryRuns, settings.HistoryAge = 1, math.MaxInt64
 		return settings
 	}
-	got, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, &saved, api.RestoreOptions{DryRun: true})
+	got, err := n.Backups.Restore(t.Context(), model.Actor{}, &saved, api.RestoreOptions{DryRun: true})
 	if err != nil || got.Deletes.Runs != 2 {
 		t.Errorf("got %+v, %v; want 2 runs deleted", got.Deletes, err)
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -62,7 +62,7 @@ func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	if len(shortages) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore needs about %s on each node: %s",
+	return model.Errorf(model.CodeConflict, "this restore needs about %s on each node: %s",
 		units.FormatSize(int64(need)), strings.Join(shortages, ", ")).
 		WithHint("make room there; nothing was changed")
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // During a rolling upgrade, the members run different versions, and a member halts if it must apply a command that it
@@ -142,7 +142,7 @@ func CheckMembersSupport(
 // newNodeTooOldError returns the error for a node whose version does not support a command, configuration key or other
 // new feature.
 func newNodeTooOldError(node, version, feature string) error {
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
+	e := model.Errorf(model.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
 		node, cmp.Or(version, "version unknown"), feature).
 		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: %s",
 			plain.SpctlCommand("cluster remove", node))

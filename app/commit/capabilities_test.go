@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
@@ -44,7 +44,7 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 				return
 			}
 			if err == nil || !strings.Contains(err.Error(), test.want) || !errors.Is(err, ErrTooOld) ||
-				saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+				model.CodeOf(err) != model.CodeConflict {
 				t.Fatalf("error = %v, want ErrTooOld with %q", err, test.want)
 			}
 		})
@@ -78,7 +78,7 @@ func TestVersionInfoRoundTrip(t *testing.T) {
 
 // Node names may begin with a dash.
 func TestTooOldErrorProtectsTheNameInItsHint(t *testing.T) {
-	e, _ := errors.AsType[*saltpeter.Error](newNodeTooOldError("-old", "1.0", "shadow"))
+	e, _ := errors.AsType[*model.Error](newNodeTooOldError("-old", "1.0", "shadow"))
 	if want := "spctl cluster remove -- -old"; !strings.HasSuffix(e.Hint, want) {
 		t.Errorf("hint = %q, want it to end with %q", e.Hint, want)
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // StateChangeNotifier passes changes of the replicated state to the node's components. It collects the changes for

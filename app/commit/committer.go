@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Proposer proposes an encoded command to the Raft log. cluster.Node implements it.
@@ -35,7 +35,7 @@ type Committer struct {
 	Wall     func() time.Time // returns the wall-clock time
 	// Claimed is called after the scheduler's claims (its decisions to run jobs) are committed. millis is the current
 	// Unix time in milliseconds. Claimed may be nil.
-	Claimed func(millis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult)
+	Claimed func(millis int64, claims []model.Claim, results []model.ClaimResult)
 
 	restoreOrder restoreOrder
 }

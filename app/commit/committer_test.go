@@ -9,10 +9,10 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSplitKeepsOrderAndSizeLimit(t *testing.T) {
@@ -73,7 +73,7 @@ func TestProposeKeepsUnknownOutcomeAfterRetry(t *testing.T) {
 
 // The encoding between nodes must not change. It is an array of the actor, the command's code and the command.
 func TestRequestWireFormat(t *testing.T) {
-	actor, cmd := saltpeter.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: saltpeter.ScopeJob, Name: "j"}
+	actor, cmd := model.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: model.ScopeJob, Name: "j"}
 	b, err := cbor.Marshal(ProposeRequest{actor: actor, command: cmd})
 	if err != nil {
 		t.Fatal(err)

@@ -5,15 +5,15 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
 func TestContract(t *testing.T) {
-	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.StateView) {
+	contract.TestLeader(t, func(t *testing.T, j *model.Job) (contract.Leader, func() contract.StateView) {
 		store := apptest.NewStore(t, nil)
 		store.Activate(j)
 		return newTestCommitter(store, store).Leadership(1), func() contract.StateView { return store.View() }
@@ -34,14 +34,14 @@ type jobHistory struct {
 }
 
 func (h jobHistory) AddRun(run contract.FinishedRun) {
-	request := saltpeter.StartRequest{Job: "j", Key: rand.Text()}
+	request := model.StartRequest{Job: "j", Key: rand.Text()}
 	if run.IsPartial {
 		request.Machines = run.Machines
 	}
 	num := h.store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 	var matched []string
 	for i, machine := range run.Machines {
-		if run.States[i] != saltpeter.NotStarted {
+		if run.States[i] != model.NotStarted {
 			matched = append(matched, machine)
 		}
 	}
@@ -53,28 +53,28 @@ func (h jobHistory) AddRun(run contract.FinishedRun) {
 	launch := h.store.MustApply(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range run.Machines {
 		target, _ := h.store.View().FindTarget(num, machine)
-		wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"}
+		wrapper := model.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"}
 		switch run.States[i] {
-		case saltpeter.OK:
+		case model.OK:
 			h.runCommand(target.Ref, wrapper, 0)
-		case saltpeter.Failed:
+		case model.Failed:
 			h.runCommand(target.Ref, wrapper, 1)
-		case saltpeter.Unreachable:
-			end := saltpeter.TargetEnd{Target: target.Ref.Target, From: target.State, State: saltpeter.Unreachable}
-			h.store.MustApply(&fsm.EndTargets{Run: num, Ends: []saltpeter.TargetEnd{end}})
+		case model.Unreachable:
+			end := model.TargetEnd{Target: target.Ref.Target, From: target.State, State: model.Unreachable}
+			h.store.MustApply(&fsm.EndTargets{Run: num, Ends: []model.TargetEnd{end}})
 		default: // it has ended, or the kill below ends it
 		}
 	}
-	if slices.Contains(run.States, saltpeter.Killed) {
+	if slices.Contains(run.States, model.Killed) {
 		h.store.MustApply(&fsm.Kill{Run: num})
 	}
 }
 
-func (h jobHistory) runCommand(ref saltpeter.TargetRef, wrapper saltpeter.WrapperInfo, exitCode int) {
-	nonce := saltpeter.Nonce{byte(ref.Run), byte(ref.Target)}
-	h.store.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
-	result := []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1, Code: exitCode}}
-	h.store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
+func (h jobHistory) runCommand(ref model.TargetRef, wrapper model.WrapperInfo, exitCode int) {
+	nonce := model.Nonce{byte(ref.Run), byte(ref.Target)}
+	h.store.MustApply(&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}})
+	result := []model.Update{{Kind: model.UpdateResult, Seq: 1, Code: exitCode}}
+	h.store.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: result}}})
 }
 
 func (h jobHistory) MarkKnown() bool {
@@ -83,7 +83,7 @@ func (h jobHistory) MarkKnown() bool {
 	return err == nil
 }
 
-func (h jobHistory) Status() (saltpeter.JobStatus, []saltpeter.OpenFailure) {
+func (h jobHistory) Status() (model.JobStatus, []model.OpenFailure) {
 	view := h.store.View()
 	status, _ := view.Job("j")
 	return status, view.OpenFailures("j")

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 )
 
@@ -33,12 +33,12 @@ func (r *envelopeRecorder) Propose(_ context.Context, _ cluster.Priority, b []by
 func TestLeadershipOfAnotherTermLaunchesNothing(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("j"))
-	store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 	committer := newTestCommitter(store, &envelopeRecorder{store: store})
-	machines := []saltpeter.ResolvedMachine{{Machine: "m", Up: true}}
+	machines := []model.ResolvedMachine{{Machine: "m", Up: true}}
 
 	launch, err := committer.Leadership(2).SetTargetsAndLaunch(t.Context(), 1, machines)
-	if launch != nil || saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if launch != nil || model.CodeOf(err) != model.CodeNoLeader {
 		t.Fatalf("in another term: launch = %+v, %v, want CodeNoLeader", launch, err)
 	}
 
@@ -55,14 +55,14 @@ func TestEnvelopesAreComplete(t *testing.T) {
 	committer := newTestCommitter(store, recorder)
 	committer.Roster.Name = "n"
 	committer.Wall = func() time.Time { return time.UnixMilli(millis) }
-	actor := saltpeter.Actor{
-		Name: "ann", Origin: "pc", Request: "r", Groups: []string{"g"}, TokenHash: saltpeter.Digest{1},
+	actor := model.Actor{
+		Name: "ann", Origin: "pc", Request: "r", Groups: []string{"g"}, TokenHash: model.Digest{1},
 		KeyPrefix: "p", CommandID: 7,
 	}
 	fields.AssertSet(t, actor)
 	ofActor := fsm.Envelope{
 		Millis: millis, Actor: "ann", Origin: "pc", Request: "r", Groups: []string{"g"},
-		TokenHash: saltpeter.Digest{1}, KeyPrefix: "p", CommandID: 7,
+		TokenHash: model.Digest{1}, KeyPrefix: "p", CommandID: 7,
 	}
 	fields.AssertSet(t, ofActor, "Term")
 	tests := []struct {
@@ -72,12 +72,12 @@ func TestEnvelopesAreComplete(t *testing.T) {
 	}{
 		{
 			"leader",
-			func(ctx context.Context) { _ = committer.Leadership(1).EndRun(ctx, 1, saltpeter.RunFailed, "") },
+			func(ctx context.Context) { _ = committer.Leadership(1).EndRun(ctx, 1, model.RunFailed, "") },
 			fsm.Envelope{Millis: millis, Term: 1, Actor: "schedule", Origin: "node n"},
 		},
 		{
 			"wrapper",
-			func(ctx context.Context) { _ = committer.Leadership(1).Report(ctx, []saltpeter.Report{{}}) },
+			func(ctx context.Context) { _ = committer.Leadership(1).Report(ctx, []model.Report{{}}) },
 			fsm.Envelope{Millis: millis, Origin: "node n"},
 		},
 		{

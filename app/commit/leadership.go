@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -51,9 +51,9 @@ func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
 // Claim commits the scheduler's claims, and returns their results in the same order. A claim decides whether a job runs
 // at one scheduled time.
-func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
+func (l *Leadership) Claim(ctx context.Context, claims []model.Claim) ([]model.ClaimResult, error) {
 	parts := Split(claims, estimateClaimSize)
-	results := make([][]saltpeter.ClaimResult, len(parts))
+	results := make([][]model.ClaimResult, len(parts))
 	proposePart := func(ctx context.Context, i int) error {
 		result, err := l.Propose(ctx, cluster.High, &fsm.ClaimRuns{Claims: parts[i]})
 		if err != nil {
@@ -88,7 +88,7 @@ func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]sal
 	return slices.Concat(results...), nil
 }
 
-func hasDistinctJobs(claims []saltpeter.Claim) bool {
+func hasDistinctJobs(claims []model.Claim) bool {
 	seen := make(map[string]bool, len(claims))
 	for i := range claims {
 		if seen[claims[i].Job] {
@@ -129,14 +129,14 @@ func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string)
 }
 
 // SetTargets records on which machines a run is to execute. A long list takes several log entries.
-func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
+func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []model.ResolvedMachine) error {
 	_, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize), fsm.SetTargets{Run: run})
 	return err
 }
 
 // FailedMachines returns the machines whose failures would end with the run, if they had left its job. It returns none
 // while a member is too old for that.
-func (l *Leadership) FailedMachines(run *saltpeter.Run) (machines []string) {
+func (l *Leadership) FailedMachines(run *model.Run) (machines []string) {
 	view := l.committer.view()
 	if !view.RulesActive(fsm.CodeRules7) {
 		return nil
@@ -147,7 +147,7 @@ func (l *Leadership) FailedMachines(run *saltpeter.Run) (machines []string) {
 			machines = append(machines, failure.Machine)
 		}
 	}
-	if run.Cause == saltpeter.CauseRetry {
+	if run.Cause == model.CauseRetry {
 		machines = append(machines, run.Machines...)
 	}
 	return machines
@@ -156,7 +156,7 @@ func (l *Leadership) FailedMachines(run *saltpeter.Run) (machines []string) {
 // SetTargetsAfterDepartures is like SetTargets, and also records that some machines have left the run's job. If they
 // are too many for one log entry, the job's next run finds the rest.
 func (l *Leadership) SetTargetsAfterDepartures(
-	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, left []string,
+	ctx context.Context, run uint64, machines []model.ResolvedMachine, left []string,
 ) error {
 	parts := append(Split(machines, estimateMachineSize), nil) // the machines that left get a part of their own
 	_, err := l.proposeTargets(ctx, parts, fsm.SetTargets{Run: run, Left: Split(left, estimateStringSize)[0]})
@@ -166,8 +166,8 @@ func (l *Leadership) SetTargetsAfterDepartures(
 // SetTargetsAndLaunch sets a run's machines and launches the first batch, in a single commit. If a cluster member is
 // too old to support this, it only sets the machines and returns a nil launch.
 func (l *Leadership) SetTargetsAndLaunch(
-	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
-) (*saltpeter.Launch, error) {
+	ctx context.Context, run uint64, machines []model.ResolvedMachine,
+) (*model.Launch, error) {
 	launchFirstBatch := l.committer.view().RulesActive(fsm.CodeRules5) // older clusters need a separate command
 	result, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize),
 		fsm.SetTargets{Run: run, Launch: launchFirstBatch})
@@ -178,7 +178,7 @@ func (l *Leadership) SetTargetsAndLaunch(
 // proposeTargets commits the list of a run's machines, with one command for each part. last has the run's number, and
 // the fields that only the last command sets. The result is that of the last command.
 func (l *Leadership) proposeTargets(
-	ctx context.Context, parts [][]saltpeter.ResolvedMachine, last fsm.SetTargets,
+	ctx context.Context, parts [][]model.ResolvedMachine, last fsm.SetTargets,
 ) (result any, err error) {
 	attempt := uuid.New() // tells the state machine which parts belong together
 	for i, part := range parts {
@@ -202,16 +202,16 @@ func (l *Leadership) proposeTargets(
 
 // LaunchBatch records that wrappers are about to be started on one batch of a run's machines. The result tells the
 // launcher (such as Salt) where to start them.
-func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
+func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error) {
 	return l.proposeBatchLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
 }
 
 // ExecuteBatch is like LaunchBatch, but for a job whose command Salt runs directly, without a wrapper.
-func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
+func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error) {
 	return l.proposeBatchLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
 }
 
-func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*saltpeter.Launch, error) {
+func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*model.Launch, error) {
 	result, err := l.Propose(ctx, cluster.Normal, cmd)
 	if err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*
 
 // Report commits the output and results that machines have reported. These are facts rather than decisions of the
 // leader, so they are accepted even if the leader has changed.
-func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
+func (l *Leadership) Report(ctx context.Context, reports []model.Report) error {
 	for _, part := range Split(reports, estimateReportSize) {
 		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnvelope(), &fsm.Report{Reports: part})
 		if err != nil {
@@ -232,13 +232,13 @@ func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) err
 }
 
 // EndTargets ends some targets of a run, with final states that the leader has chosen.
-func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
+func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []model.TargetEnd) error {
 	// Clusters that haven't activated Rules2 don't know the state Unmatched.
 	if !l.committer.view().RulesActive(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
 		for i := range ends {
-			if ends[i].State == saltpeter.Unmatched {
-				ends[i].State = saltpeter.NotStarted
+			if ends[i].State == model.Unmatched {
+				ends[i].State = model.NotStarted
 			}
 		}
 	}
@@ -251,7 +251,7 @@ func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpete
 }
 
 // EndRun ends a run that has no machines. state is the run's final state, and text explains it.
-func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error {
+func (l *Leadership) EndRun(ctx context.Context, run uint64, state model.RunState, text string) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.EndRun{Run: run, State: state, Text: text})
 	return err
 }

@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func newTestCommitter(store *apptest.Store, p Proposer) *Committer {
@@ -48,16 +48,16 @@ func (p *reversingProposer) Propose(
 }
 
 // planClaims returns a claim for each tick of each job, ordered by tick as the scheduler's planner does.
-func planClaims(t *testing.T, v *fsm.View, first int64, ticks int, jobs ...string) []saltpeter.Claim {
+func planClaims(t *testing.T, v *fsm.View, first int64, ticks int, jobs ...string) []model.Claim {
 	t.Helper()
-	var claims []saltpeter.Claim
+	var claims []model.Claim
 	for i := range int64(ticks) {
 		for _, name := range jobs {
 			st, ok := v.Job(name)
 			if !ok {
 				t.Fatalf("no job %s", name)
 			}
-			claims = append(claims, saltpeter.Claim{Job: name, Digest: st.Digest, Tick: first + i, Cause: "tick"})
+			claims = append(claims, model.Claim{Job: name, Digest: st.Digest, Tick: first + i, Cause: "tick"})
 		}
 	}
 	return claims
@@ -67,7 +67,7 @@ func planClaims(t *testing.T, v *fsm.View, first int64, ticks int, jobs ...strin
 // mark, so an earlier tick that is committed afterwards would be lost.
 func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 	prefix := strings.Repeat("x", 120)
-	jobs := make([]*saltpeter.Job, 3000)
+	jobs := make([]*model.Job, 3000)
 	names := make([]string, len(jobs))
 	for i := range jobs {
 		names[i] = fmt.Sprintf("%s%05d", prefix, i)
@@ -101,7 +101,7 @@ func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 					t.Fatalf("got %d results for %d claims, error %v", len(results), len(claims), err)
 				}
 				for i, r := range results {
-					if run, ok := store.View().Run(r.Run); r.Outcome != saltpeter.ClaimRun || !ok ||
+					if run, ok := store.View().Run(r.Run); r.Outcome != model.ClaimRun || !ok ||
 						run.Job != claims[i].Job || run.Tick != claims[i].Tick {
 						t.Fatalf("claim %d of %d: result %+v, run %+v, want a run of the claimed job and tick",
 							i, len(claims), r, run)
@@ -120,7 +120,7 @@ func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 	for _, size := range []int{0, 10, 10_000} {
 		store := apptest.NewStore(t, nil)
-		files := &config.Result{Settings: saltpeter.DefaultSettings(), Digest: "files"}
+		files := &config.Result{Settings: model.DefaultSettings(), Digest: "files"}
 		files.Maintenance.Global = true
 		for i := range size {
 			files.Jobs = append(files.Jobs, apptest.NewJob(fmt.Sprintf("maintenance-of-something-%05d", i)))
@@ -142,21 +142,21 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 }
 
 func TestSetTargetsAndLaunchLaunchesOnlyWithRules5(t *testing.T) {
-	machines := make([]saltpeter.ResolvedMachine, 20_000) // too many for one command
+	machines := make([]model.ResolvedMachine, 20_000) // too many for one command
 	for i := range machines {
-		machines[i] = saltpeter.ResolvedMachine{Machine: fmt.Sprintf("web-%05d.example.com", i), Up: true}
+		machines[i] = model.ResolvedMachine{Machine: fmt.Sprintf("web-%05d.example.com", i), Up: true}
 	}
 	for rules, wantLaunched := range map[fsm.Command]int{&fsm.Rules4{}: 0, fsm.NewestRules(): len(machines)} {
 		store := apptest.NewStoreWithRules(t, rules.Code())
 		store.Activate(apptest.NewJob("job"))
-		request := saltpeter.StartRequest{Job: "job", Key: "k"}
+		request := model.StartRequest{Job: "job", Key: "k"}
 		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 		launch, err := newTestCommitter(store, store).Leadership(1).SetTargetsAndLaunch(t.Context(), num, machines)
 		if err != nil {
 			t.Fatal(err)
 		}
 		run, _ := store.View().Run(num)
-		launched := int(run.Counts[saltpeter.Launched])
+		launched := int(run.Counts[model.Launched])
 		if run.Counts.Total() != len(machines) || launched != wantLaunched || (launch != nil) != (launched > 0) {
 			t.Errorf("%T: %d targets, %d launched, has a launch: %t; want %d launched",
 				rules, run.Counts.Total(), launched, launch != nil, wantLaunched)

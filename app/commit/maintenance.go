@@ -5,15 +5,15 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maintenanceEntry names one thing that the configuration files put under maintenance: a machine, a group, a job or the
 // whole cluster.
 type maintenanceEntry struct {
-	scope saltpeter.Scope
+	scope model.Scope
 	name  string
 }
 
@@ -22,7 +22,7 @@ type maintenanceEntry struct {
 //
 // Activating a configuration normally sets its windows, but Maintain is needed in two cases. Errors in the files may
 // prevent the activation. Also, windows for wildcards and groups can't start until all members support them.
-func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
+func (l *Leadership) Maintain(ctx context.Context, wanted model.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	// The lists can be long. Split divides them into parts that each fit into one command.
 	for _, part := range Split(toStart, estimateMaintenanceEntrySize) {
@@ -44,14 +44,14 @@ func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintena
 // diffMaintenance compares the current maintenance windows with the configuration files, and returns which windows must
 // start and which must end. It ignores windows that did not come from the files.
 func diffMaintenance(
-	windows []saltpeter.Window, fromFiles saltpeter.FileMaintenance,
+	windows []model.Window, fromFiles model.FileMaintenance,
 ) (toStart, toEnd []maintenanceEntry) {
 	active := map[maintenanceEntry]bool{}
 	for i := range windows {
 		w := &windows[i]
 		isCanceled := w.OffMillis != 0
 		// An older version may have stored a name such as "web-*" literally. That window must be started again.
-		hasRightPatternFlag := w.Pattern == saltpeter.IsPattern(w.Name)
+		hasRightPatternFlag := w.Pattern == model.IsPattern(w.Name)
 		followsRenamedJob := w.ListedAs != "" // only a revision ends it
 		if w.File && !isCanceled && hasRightPatternFlag && !followsRenamedJob {
 			active[maintenanceEntry{w.Scope, w.Name}] = true
@@ -60,7 +60,7 @@ func diffMaintenance(
 
 	wanted := maintenanceEntries(fromFiles)
 	if fromFiles.Global {
-		wanted = append(wanted, maintenanceEntry{scope: saltpeter.ScopeAll})
+		wanted = append(wanted, maintenanceEntry{scope: model.ScopeAll})
 	}
 	for _, entry := range wanted {
 		if !active[entry] {
@@ -73,20 +73,20 @@ func diffMaintenance(
 }
 
 // maintenanceEntries returns an entry for each machine, group and job in fm. It ignores fm.Global.
-func maintenanceEntries(fm saltpeter.FileMaintenance) (entries []maintenanceEntry) {
-	add := func(scope saltpeter.Scope, names []string) {
+func maintenanceEntries(fm model.FileMaintenance) (entries []maintenanceEntry) {
+	add := func(scope model.Scope, names []string) {
 		for _, name := range names {
 			entries = append(entries, maintenanceEntry{scope, name})
 		}
 	}
-	add(saltpeter.ScopeMachine, fm.Machines)
-	add(saltpeter.ScopeGroup, fm.Groups)
-	add(saltpeter.ScopeJob, fm.Jobs)
+	add(model.ScopeMachine, fm.Machines)
+	add(model.ScopeGroup, fm.Groups)
+	add(model.ScopeJob, fm.Jobs)
 	return entries
 }
 
 // toFileMaintenance groups the entries by scope.
-func toFileMaintenance(entries []maintenanceEntry) (fm saltpeter.FileMaintenance) {
+func toFileMaintenance(entries []maintenanceEntry) (fm model.FileMaintenance) {
 	for _, entry := range entries {
 		entry.addTo(&fm)
 	}
@@ -94,15 +94,15 @@ func toFileMaintenance(entries []maintenanceEntry) (fm saltpeter.FileMaintenance
 }
 
 // addTo adds the entry to the given FileMaintenance. The entry's scope selects the field, such as Machines or Jobs.
-func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
+func (e maintenanceEntry) addTo(fm *model.FileMaintenance) {
 	switch e.scope {
-	case saltpeter.ScopeMachine:
+	case model.ScopeMachine:
 		fm.Machines = append(fm.Machines, e.name)
-	case saltpeter.ScopeGroup:
+	case model.ScopeGroup:
 		fm.Groups = append(fm.Groups, e.name)
-	case saltpeter.ScopeJob:
+	case model.ScopeJob:
 		fm.Jobs = append(fm.Jobs, e.name)
-	case saltpeter.ScopeAll:
+	case model.ScopeAll:
 		fm.Global = true
 	}
 }

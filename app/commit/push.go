@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -20,13 +20,13 @@ import (
 // FinishPushRequest asks the leader to activate a configuration that a user pushed in parts. It carries the last part.
 // The leader passes it to scheduler.Scheduler.Apply.
 type FinishPushRequest struct {
-	By   saltpeter.Actor  `cbor:"1,keyasint"`
+	By   model.Actor      `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
 // Push sends a configuration to the leader and activates it atomically. Repeating the call with the same revision ID
 // has no further effect.
-func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
+func Push(ctx context.Context, c *peer.Client, actor model.Actor, view *fsm.View, rev *Revision) error {
 	digests, putDefinitions, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
 	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)
-		if err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
+		if err != nil && model.CodeOf(err) == model.CodeNoLeader {
 			err = fmt.Errorf("%w: %s", cluster.ErrNotLeader, err.Error())
 		}
 		return fsm.Done{}, err

@@ -7,17 +7,17 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // ProposeRequest asks the leader to commit a command on behalf of a user or another node. The leader adds the command's
 // timestamp.
 type ProposeRequest struct {
-	actor       saltpeter.Actor
+	actor       model.Actor
 	command     fsm.Command
 	unknownCode fsm.Code // set instead of command if this version does not support the command
 }
@@ -25,7 +25,7 @@ type ProposeRequest struct {
 // wireRequest is the encoding of a ProposeRequest between nodes.
 type wireRequest struct {
 	_    struct{} `cbor:",toarray"`
-	By   saltpeter.Actor
+	By   model.Actor
 	Code fsm.Code
 	Body cbor.RawMessage
 }
@@ -57,7 +57,7 @@ func (r *ProposeRequest) UnmarshalCBOR(b []byte) error {
 // ProposeViaLeader asks the leader to commit cmd, and returns the command's result. It works on any node. Its errors
 // can be shown to users.
 func ProposeViaLeader[Result any](
-	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+	ctx context.Context, c *peer.Client, actor model.Actor, cmd fsm.Command,
 ) (res Result, err error) {
 	res, _, err = ProposeViaLeaderWithRetryFlag[Result](ctx, c, actor, cmd)
 	return res, err
@@ -66,7 +66,7 @@ func ProposeViaLeader[Result any](
 // ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request was retried. A retry
 // can be rejected just because the first attempt already succeeded.
 func ProposeViaLeaderWithRetryFlag[Result any](
-	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+	ctx context.Context, c *peer.Client, actor model.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
 	// If cmd uses a field that a newer version added, first activate that version's rules in the state machine.
 	if err := requestFSMRulesUpgrade(ctx, c, actor, cmd); err != nil {
@@ -101,7 +101,7 @@ func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any,
 }
 
 // actorEnvelope returns the envelope (metadata) for a command that the given actor, such as a user, requested.
-func (c *Committer) actorEnvelope(actor saltpeter.Actor) fsm.Envelope {
+func (c *Committer) actorEnvelope(actor model.Actor) fsm.Envelope {
 	return fsm.Envelope{
 		Millis:    c.Wall().UnixMilli(),
 		Actor:     actor.Name,

@@ -8,11 +8,11 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // forgetfulLeader is another node that commits every request, but whose first response is lost.
@@ -49,14 +49,14 @@ func (l *forgetfulLeader) Call(
 func TestRepeatedRequestTakesEffectOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := apptest.NewStore(t, nil)
-		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-1"}
+		window := model.Window{Scope: model.ScopeMachine, Name: "db-1"}
 		setWindow := func() { store.MustApply(&fsm.SetWindow{Window: window}) }
 		setWindow()
 		leader := &forgetfulLeader{committer: newTestCommitter(store, store), whileLost: setWindow}
 		client := peer.NewClient(leader, func() error { return nil })
 
 		_, retried, err := ProposeViaLeaderWithRetryFlag[fsm.LiftWindowResult](t.Context(), client,
-			saltpeter.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: window.Scope, Name: window.Name})
+			model.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: window.Scope, Name: window.Name})
 
 		if err != nil || !retried {
 			t.Fatalf("retried = %t, err = %v, want success after a retry", retried, err)

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/settingsview"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/settingsview"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -23,7 +23,7 @@ type Revision struct {
 	By     string // the user who requested the activation of a node's files, if any
 
 	fileNames      []string
-	settingChanges []saltpeter.SettingChange
+	settingChanges []model.SettingChange
 }
 
 // maxSettingChangesBytes limits what the history records about the settings and channels of one revision.
@@ -91,7 +91,7 @@ type revisionItem struct {
 
 // splitRevision splits a configuration revision into commands that each fit into a log entry. Usually one is enough.
 func splitRevision(
-	rev *Revision, digests []saltpeter.JobDigest, omitGroupAndJobWindows bool,
+	rev *Revision, digests []model.JobDigest, omitGroupAndJobWindows bool,
 ) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {
@@ -144,8 +144,8 @@ func splitRevision(
 // PutDefinitions commits the job definitions that are not in the replicated state yet. It returns the names and digests
 // of all jobs.
 func (l *Leadership) PutDefinitions(
-	ctx context.Context, env fsm.Envelope, jobs []*saltpeter.Job,
-) ([]saltpeter.JobDigest, error) {
+	ctx context.Context, env fsm.Envelope, jobs []*model.Job,
+) ([]model.JobDigest, error) {
 	digests, commands, err := prepareDefinitions(l.committer.view(), jobs)
 	if err != nil {
 		return nil, err
@@ -161,16 +161,16 @@ func (l *Leadership) PutDefinitions(
 // prepareDefinitions returns the name and digest of each job. If some job definitions are not in the replicated state
 // yet, it also returns the commands that will store them.
 func prepareDefinitions(
-	view *fsm.View, jobs []*saltpeter.Job,
-) (digests []saltpeter.JobDigest, commands []*fsm.PutDefinitions, err error) {
-	digests = make([]saltpeter.JobDigest, len(jobs))
+	view *fsm.View, jobs []*model.Job,
+) (digests []model.JobDigest, commands []*fsm.PutDefinitions, err error) {
+	digests = make([]model.JobDigest, len(jobs))
 	var newDefinitions [][]byte
 	for i, j := range jobs {
 		enc, err := j.Encode()
 		if err != nil {
 			return nil, nil, err
 		}
-		digests[i] = saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)}
+		digests[i] = model.JobDigest{Name: j.Name, Digest: model.DigestOf(enc)}
 		if _, known := view.Definition(digests[i].Digest); !known {
 			newDefinitions = append(newDefinitions, enc)
 		}

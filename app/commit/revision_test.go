@@ -5,19 +5,19 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Each part must fit into a log entry, the parts together must contain the whole revision, and only the last part may
 // activate it.
 func TestSplitRevisionLargeConfig(t *testing.T) {
-	digests := make([]saltpeter.JobDigest, 9000)
+	digests := make([]model.JobDigest, 9000)
 	for i := range digests {
-		digests[i] = saltpeter.JobDigest{Name: fmt.Sprintf("job-%05d", i), Digest: saltpeter.Digest{byte(i)}}
+		digests[i] = model.JobDigest{Name: fmt.Sprintf("job-%05d", i), Digest: model.Digest{byte(i)}}
 	}
-	files := &config.Result{Digest: "d", Settings: saltpeter.DefaultSettings()}
+	files := &config.Result{Digest: "d", Settings: model.DefaultSettings()}
 	files.Maintenance.Global, files.Maintenance.Groups = true, []string{"g"}
 	for i := range 9000 {
 		files.Maintenance.Machines = append(files.Maintenance.Machines, fmt.Sprintf("machine-%05d", i))

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/since"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/since"
 )
 
 // All members must apply the Raft log in the same way, even during a rolling upgrade. The state machine's behavior
@@ -39,7 +39,7 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 // It fails if the leader's version is too old.
 //
 // Call it before sending the values in a command. Otherwise an old leader would silently ignore any unknown fields.
-func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
+func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor model.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
 		if code, name := since.NewestFieldInUse(v); code > newest {
@@ -52,7 +52,7 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 
 	_, err := ProposeViaLeader[fsm.Done](ctx, c, actor, fsm.RulesCommandForFeature(fsm.Code(newest)))
 	// Tell the user which feature was refused.
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		wrapped := *e
 		wrapped.Message = feature + ": " + e.Message
 		return &wrapped

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // twoMembers implements Members for a cluster of this node and one other node.
@@ -42,10 +42,10 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 	}
 	store.MustApply(&fsm.SetNode{Node: other})
 	leadership := c.Leadership(1)
-	files := &config.Result{Jobs: []*saltpeter.Job{{Name: "plain"}, {Name: "fleet", Unreachable: saltpeter.FullShare}}}
+	files := &config.Result{Jobs: []*model.Job{{Name: "plain"}, {Name: "fleet", Unreachable: model.FullShare}}}
 	token := &fsm.PutToken{
-		Token: saltpeter.Token{
-			Name: "dba", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
+		Token: model.Token{
+			Name: "dba", Role: model.RoleOperator, Hash: model.Digest{1}, Groups: []string{"db"},
 		},
 	}
 	tryFeatures := func() (filesErr, tokenErr error) {

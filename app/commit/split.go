@@ -1,6 +1,6 @@
 package commit
 
-import "github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter/internal/model"
 
 // maxPartBytes limits the size of each part that Split makes from a list. A part must fit into a 256 KiB Raft log
 // entry, together with the other fields of its command.
@@ -32,13 +32,13 @@ func Split[T any](list []T, size func(T) int) [][]T {
 func estimateUint64Size(uint64) int                       { return 9 }
 func estimateStringSize(s string) int                     { return len(s) + 3 }
 func estimateDefinitionSize(encoded []byte) int           { return len(encoded) + 8 }
-func estimateJobDigestSize(job saltpeter.JobDigest) int   { return len(job.Name) + 40 }
-func estimateClaimSize(c saltpeter.Claim) int             { return len(c.Job) + 80 }
-func estimateMachineSize(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 }
-func estimateTargetEndSize(e saltpeter.TargetEnd) int     { return len(e.Text) + 24 }
+func estimateJobDigestSize(job model.JobDigest) int       { return len(job.Name) + 40 }
+func estimateClaimSize(c model.Claim) int                 { return len(c.Job) + 80 }
+func estimateMachineSize(m model.ResolvedMachine) int     { return len(m.Machine) + 8 }
+func estimateTargetEndSize(e model.TargetEnd) int         { return len(e.Text) + 24 }
 func estimateMaintenanceEntrySize(e maintenanceEntry) int { return len(e.name) + 4 }
 
-func estimateReportSize(report saltpeter.Report) int {
+func estimateReportSize(report model.Report) int {
 	n := 80
 	for i := range report.Updates {
 		n += 80 + len(report.Updates[i].Data) + len(report.Updates[i].Text)

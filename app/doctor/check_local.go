@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/app/launchers"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -34,7 +34,7 @@ func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, url
 		paths = paths[:maxLocalSelfChecks]
 	}
 	for _, path := range paths {
-		firstMachine := salt.LocalMachines(d.State.View().Settings())[0]
+		firstMachine := launchers.LocalMachines(d.State.View().Settings())[0]
 		selfChecks = append(selfChecks, localWrapperSelfCheck{path: path, machine: firstMachine})
 	}
 
@@ -56,7 +56,7 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 	paths, urls := d.wrapperPathsAndGatewayURLs()
 	mostCommonPath := paths[0] // there is always at least one
 	for _, id := range machines {
-		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
+		if slices.Contains(launchers.LocalMachines(d.State.View().Settings()), id) {
 			selfChecks = append(selfChecks, localWrapperSelfCheck{path: mostCommonPath, machine: id})
 			continue
 		}
@@ -90,7 +90,7 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapp
 			c := &batch[i]
 			wg.Go(func() {
 				// Secrets needs a launch ID, so make one up. Only the pin of the nodes' certificate is used.
-				_, certPin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
+				_, certPin, err := d.Secrets(model.LaunchIDAt(d.Wall()))
 				if err != nil {
 					c.err = err
 					return

@@ -11,7 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // checkNodeClocks checks that the members' clocks agree with the leader's. If there is no leader, it reports that

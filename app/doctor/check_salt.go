@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/internal/sets"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -141,7 +141,7 @@ func (f *findings) addLocalLauncherFinding() {
 
 // checkIdentityMode checks the wrapper_identity setting, which selects how machines authenticate.
 func (f *findings) checkIdentityMode(mode string) {
-	if mode == saltpeter.IdentityToken {
+	if mode == model.IdentityToken {
 		f.addProblem(api.LevelWarn, "identity",
 			"set wrapper_identity: salt-key where wrappers can read their minion's key (see: spctl help security)",
 			"wrapper_identity: token: anyone who can read Salt's event bus can pose as any machine of a run")

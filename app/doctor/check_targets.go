@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -22,8 +22,8 @@ func (d *Doctor) checkJobTargets(ctx context.Context, f *findings, machines []st
 	const hint = "fix any pillar errors, then run: salt MINION saltutil.refresh_pillar"
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
-	jobs := map[string]*saltpeter.Job{} // one for each combination of targets and members
-	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	jobs := map[string]*model.Job{} // one for each combination of targets and members
+	d.State.View().Jobs("", func(status model.JobStatus) bool {
 		if job := status.Job; d.Salt.Client.Judged(job) {
 			jobs[fmt.Sprint(job.TargetType, job.Targets, d.Salt.Client.Members(job).Key())] = job
 		}

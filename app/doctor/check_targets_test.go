@@ -7,9 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/optional"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -87,7 +87,7 @@ func TestDoctorNamesDisputedMachine(t *testing.T) {
 
 // addRun stores a run of the job "backup" that reaches none of its machines, and so ends at once.
 func addRun(store *apptest.Store, machines ...string) {
-	request := saltpeter.StartRequest{Job: "backup", Key: rand.Text()}
+	request := model.StartRequest{Job: "backup", Key: rand.Text()}
 	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
 	store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: machines, Down: []int{0, 1}[:len(machines)]})
 }

@@ -14,12 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -34,7 +34,7 @@ const maxServerHosts = 8
 type Doctor struct {
 	ClusterID string
 	State     *fsm.Store
-	Salt      *salt.Connections
+	Salt      *launchers.Connections
 	Peers     *peer.Client
 	// Leader returns the leader's ID and whether this node is the leader. The ID is empty if no leader is known.
 	Leader func() (id string, self bool)
@@ -43,10 +43,10 @@ type Doctor struct {
 	// Hosts returns the members' reports by node ID. It may be nil.
 	Hosts func(context.Context) map[string]health.HostReport
 	// URLs returns the gateway URLs that a job's wrappers may dial.
-	URLs func(*saltpeter.Job) []string
+	URLs func(*model.Job) []string
 	// Secrets returns what a wrapper needs to connect to a node: a token, and a pin that identifies the node's
 	// certificate.
-	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
+	Secrets func(model.LaunchID) (token, pin string, err error)
 	// Waits reports whether a standby wrapper with that path is waiting on the machine, as far as this node knows.
 	Waits func(machine, wrapperPath string) bool
 	// RecordReach stores which gateways a machine has reached. Without results, it forgets the earlier ones.
@@ -94,9 +94,9 @@ func (d *Doctor) runChecks(
 // clocks.
 func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	settings := d.State.View().Settings()
-	usesSalt := settings.Launcher == saltpeter.LauncherSalt
+	usesSalt := settings.Launcher == model.LauncherSalt
 	if usesSalt {
-		usesKeyAuth := settings.WrapperIdentity != saltpeter.IdentityToken
+		usesKeyAuth := settings.WrapperIdentity != model.IdentityToken
 		states := d.Salt.Client.DiagnoseMasters(ctx, usesKeyAuth)
 		// Only the leader knows through which masters the minions respond.
 		for _, m := range d.Salt.Masters(ctx) {
@@ -130,15 +130,15 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for each.
 	jobsByPath := map[string]int{}
-	var sampleJobs []*saltpeter.Job
+	var sampleJobs []*model.Job
 	const fromFirstJob = ""
-	d.State.View().Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
+	d.State.View().Jobs(fromFirstJob, func(status model.JobStatus) bool {
 		j := status.Job
-		if !j.UseWrapper || j.Start == saltpeter.StartDirect {
+		if !j.UseWrapper || j.Start == model.StartDirect {
 			return true // go on to the next job
 		}
 		jobsByPath[j.WrapperPath]++
-		sameHost := func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }
+		sameHost := func(other *model.Job) bool { return other.ServerHost == j.ServerHost }
 		if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, sameHost) {
 			sampleJobs = append(sampleJobs, j)
 		}
@@ -146,8 +146,8 @@ func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	})
 	if len(jobsByPath) == 0 {
 		// No job uses a wrapper, so check the defaults.
-		jobsByPath[saltpeter.WrapperPath] = 1
-		sampleJobs = append(sampleJobs, new(saltpeter.Job))
+		jobsByPath[model.WrapperPath] = 1
+		sampleJobs = append(sampleJobs, new(model.Job))
 	}
 
 	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int {

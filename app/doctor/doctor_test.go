@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
@@ -49,7 +49,7 @@ type fakeWrappers struct {
 	mu         sync.Mutex // guards the fields below
 	modify     map[string]func(*wire.CheckReport)
 	rawReplies map[string]saltclient.Return
-	commands   map[saltpeter.LaunchID]string // commands received, by request ID
+	commands   map[model.LaunchID]string // commands received, by request ID
 }
 
 func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclient.Return {
@@ -109,7 +109,7 @@ func TestDiagnoseMachines(t *testing.T) {
 		for _, id := range []string{"folder", "mode", "logs"} {
 			fleet.UpdateMinion(id, func(*salttest.Minion) {})
 		}
-		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{
+		wrappers := &fakeWrappers{commands: map[model.LaunchID]string{}, rawReplies: map[string]saltclient.Return{
 			"web-12": {Code: 127, Stderr: "sp_wrapper is not at /usr/local/bin/sp_wrapper"},
 			"odd's":  {Code: 127},
 			"noexec": {Code: 126},
@@ -283,7 +283,7 @@ func TestDiagnoseMasters(t *testing.T) {
 func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
 	runWithFleet(t, []string{"a", "b"}, nil,
 		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
-			fleet.OnExecute((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
+			fleet.OnExecute((&fakeWrappers{commands: map[model.LaunchID]string{}}).reply)
 			var all []string
 			for i := range 100 {
 				all = append(all, fmt.Sprintf("m%02d", i))
@@ -329,7 +329,7 @@ func TestDiagnoseMissingRunnerPermission(t *testing.T) {
 // The API user may not read keys. That is a failure only if wrappers authenticate with their keys.
 func TestDiagnoseMissingKeyPermission(t *testing.T) {
 	for identity, healthy := range map[string]bool{"salt-key": false, "token": true} {
-		runWithFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity },
+		runWithFleet(t, []string{"a"}, func(s *model.Settings) { s.WrapperIdentity = identity },
 			func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
 				masters["a"].InjectFault(salttest.Fault{
 					Ops: []string{"key"}, Err: fmt.Errorf("%w: key.print", saltclient.ErrDenied),
@@ -359,9 +359,9 @@ func TestDiagnoseWithoutMaster(t *testing.T) {
 }
 
 func TestDiagnoseSimulatedMachines(t *testing.T) {
-	runWithFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal },
+	runWithFleet(t, nil, func(s *model.Settings) { s.Launcher = model.LauncherLocal },
 		func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
-			simulated := saltpeter.DefaultLocalMinions()[0]
+			simulated := model.DefaultLocalMinions()[0]
 			h, err := d.Diagnose(context.Background(), []string{simulated, "ghost"})
 			if err != nil {
 				t.Fatal(err)
@@ -420,7 +420,7 @@ func TestDiagnoseFleet(t *testing.T) {
 	runWithFleet(t, []string{"a"}, nil,
 		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
 			wrappers := &fakeWrappers{
-				commands:   map[saltpeter.LaunchID]string{},
+				commands:   map[model.LaunchID]string{},
 				rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}},
 			}
 			fleet.OnExecute(wrappers.reply)
@@ -459,7 +459,7 @@ func TestDiagnoseFleet(t *testing.T) {
 				t.Errorf("without a master: got %+v, %v, want unhealthy and no machines", got, err)
 			}
 			got, err := d.DiagnoseFleet(context.Background(), "m0003")
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+			if model.CodeOf(err) != model.CodeUnavailable {
 				t.Errorf("later batch without a master: got %+v, %v, want CodeUnavailable", got, err)
 			}
 		})

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/app/salt"
+	"github.com/syscollective/saltpeter/app/launchers"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -26,7 +26,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 	isFirstBatch := afterName == ""
 	fleet, listErr := d.listMachines(ctx)
 	if listErr != nil && !isFirstBatch {
-		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable,
+		return api.Diagnosis{}, model.Errorf(model.CodeUnavailable,
 			"can't list the machines: %s", health.OneLine(listErr)).
 			WithHint("see: spctl doctor")
 	}
@@ -63,8 +63,8 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 // even if they were deleted, so that the diagnosis can drop their reports.
 func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error) {
 	view := d.State.View()
-	if settings := view.Settings(); settings.Launcher == saltpeter.LauncherLocal {
-		machines = slices.Clone(salt.LocalMachines(settings))
+	if settings := view.Settings(); settings.Launcher == model.LauncherLocal {
+		machines = slices.Clone(launchers.LocalMachines(settings))
 	} else {
 		everyMinion := saltclient.TargetExpression{Type: "glob", Text: []string{"*"}}
 		matches, _, matchErr := d.Salt.Client.MatchMinions(ctx, everyMinion)

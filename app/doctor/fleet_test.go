@@ -10,14 +10,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -57,12 +57,12 @@ func (localMaster) Run(ctx context.Context) error {
 
 const clusterID = "5a17be7e-0000-4000-8000-000000000001"
 
-func useTokenIdentity(s *saltpeter.Settings) { s.WrapperIdentity = saltpeter.IdentityToken }
+func useTokenIdentity(s *model.Settings) { s.WrapperIdentity = model.IdentityToken }
 
 // runWithFleet runs test in a synctest bubble with a leader and a fake Salt fleet. Each node in hosts has its own
 // master. If configure is not nil, it modifies the settings before they become active.
 func runWithFleet(
-	t *testing.T, hosts []string, configure func(*saltpeter.Settings),
+	t *testing.T, hosts []string, configure func(*model.Settings),
 	test func(*Doctor, *salttest.Fleet, map[string]*salttest.FakeMaster),
 ) {
 	t.Helper()
@@ -72,7 +72,7 @@ func runWithFleet(
 }
 
 func newDoctor(
-	t *testing.T, store *apptest.Store, hosts []string, configure func(*saltpeter.Settings),
+	t *testing.T, store *apptest.Store, hosts []string, configure func(*model.Settings),
 ) (*Doctor, *salttest.Fleet, map[string]*salttest.FakeMaster) {
 	t.Helper()
 	fleet := salttest.NewFleet("db07", "db19", "web-12")
@@ -81,8 +81,8 @@ func newDoctor(
 		nodes.masters[id] = fleet.NewMaster("n-" + id)
 		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
 	}
-	settings := saltpeter.DefaultSettings()
-	settings.Launcher = saltpeter.LauncherSalt
+	settings := model.DefaultSettings()
+	settings.Launcher = model.LauncherSalt
 	if configure != nil {
 		configure(&settings)
 	}
@@ -93,9 +93,9 @@ func newDoctor(
 	store.MustApply(&fsm.ApplyConfig{ID: "1", Last: true, Settings: text})
 
 	peers, log := peer.NewClient(nodes, func() error { return nil }), slog.New(slog.DiscardHandler)
-	urls := func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889"} }
-	secrets := func(saltpeter.LaunchID) (string, string, error) { return "token", "pin", nil }
-	opts := salt.Options{
+	urls := func(*model.Job) []string { return []string{"wss://10.0.0.1:8889"} }
+	secrets := func(model.LaunchID) (string, string, error) { return "token", "pin", nil }
+	opts := launchers.Options{
 		Node:      &config.Node{Name: "n-a", LocalState: "/nowhere"},
 		ClusterID: clusterID,
 		State:     store.Store,
@@ -114,7 +114,7 @@ func newDoctor(
 	return &Doctor{
 		ClusterID: clusterID,
 		State:     store.Store,
-		Salt:      salt.New(opts),
+		Salt:      launchers.New(opts),
 		Peers:     peers,
 		URLs:      urls,
 		Secrets:   secrets,

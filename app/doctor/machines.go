@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -29,7 +29,7 @@ func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api
 func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api.Check, error) {
 	var f findings
 	settings := d.State.View().Settings()
-	if settings.Launcher == saltpeter.LauncherLocal {
+	if settings.Launcher == model.LauncherLocal {
 		d.checkSimulatedMachines(ctx, &f, machines)
 		return f.Findings, nil
 	}
@@ -58,7 +58,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	}
 
 	// Turn the collected information into findings.
-	usesKeyAuth := settings.WrapperIdentity != saltpeter.IdentityToken
+	usesKeyAuth := settings.WrapperIdentity != model.IdentityToken
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, id := range machines {
@@ -161,11 +161,11 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 // requestSelfChecks asks the wrapper on each machine to check itself. It returns the path of the wrapper binary that
 // was checked, and each machine's reply.
 func (d *Doctor) requestSelfChecks(
-	ctx context.Context, settings *saltpeter.Settings, machines []string,
+	ctx context.Context, settings *model.Settings, machines []string,
 ) (path string, replies map[string]saltclient.Reply, err error) {
 	paths, urls := d.wrapperPathsAndGatewayURLs()
-	path = paths[0]                                          // the one that the most jobs use
-	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall())) // pin identifies the nodes' certificate to the wrapper
+	path = paths[0]                                      // the one that the most jobs use
+	_, pin, err := d.Secrets(model.LaunchIDAt(d.Wall())) // pin identifies the nodes' certificate to the wrapper
 	if err != nil {
 		return path, nil, err
 	}
@@ -194,7 +194,7 @@ func (d *Doctor) requestSelfChecks(
 // mostUsedLogDir returns the wrapper log directory that the most jobs use, or "" if no job writes wrapper logs.
 func (d *Doctor) mostUsedLogDir() (dir string) {
 	jobsByDir := map[string]int{}
-	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	d.State.View().Jobs("", func(status model.JobStatus) bool {
 		j := status.Job
 		isLogOff := slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel)
 		if !j.UseWrapper || isLogOff {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
@@ -41,9 +41,9 @@ func diagnoseAndListRecords(t *testing.T, d *Doctor) string {
 // newStoreWithBlockedMachines returns a store with a job for each wrapper path, in which the machines count as blocked.
 func newStoreWithBlockedMachines(t *testing.T, wrapperPaths []string, machines ...string) *apptest.Store {
 	store := apptest.NewStore(t, nil)
-	var jobs []*saltpeter.Job
+	var jobs []*model.Job
 	for i, path := range wrapperPaths {
-		jobs = append(jobs, &saltpeter.Job{Name: fmt.Sprint("job", i), UseWrapper: true, WrapperPath: path})
+		jobs = append(jobs, &model.Job{Name: fmt.Sprint("job", i), UseWrapper: true, WrapperPath: path})
 	}
 	store.Activate(jobs...)
 	for _, machine := range machines {
@@ -66,12 +66,12 @@ func TestDiagnosisRecordsReach(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			store := newStoreWithBlockedMachines(t, test.paths, "deleted")
 			for _, machine := range []string{"serviced", "cut-off"} {
-				store.MustApply(&fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}})
+				store.MustApply(&fsm.SetWindow{Window: model.Window{Scope: model.ScopeMachine, Name: machine}})
 			}
 			runWithFleet(t, []string{"a"}, nil,
 				func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 					wrappers := &fakeWrappers{
-						commands: map[saltpeter.LaunchID]string{},
+						commands: map[model.LaunchID]string{},
 						rawReplies: map[string]saltclient.Return{
 							"db19": {Code: 127}, "old": {Code: 2}, "no-cmd": {Refused: "not available"},
 						},
@@ -104,8 +104,8 @@ case "$*" in *"--machine works "*) echo '{"version": "1", "gateways": [{"result"
 		t.Fatal(err)
 	}
 	store := newStoreWithBlockedMachines(t, []string{wrapper}, "works", "silent", "deleted")
-	configure := func(s *saltpeter.Settings) {
-		s.Launcher = saltpeter.LauncherLocal
+	configure := func(s *model.Settings) {
+		s.Launcher = model.LauncherLocal
 		s.LocalMinions = []string{"works", "silent"}
 	}
 	runWithFleet(t, nil, configure, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {

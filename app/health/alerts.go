@@ -5,37 +5,37 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Each check that fails is an alert about the cluster, and so are a few warnings. Findings with the same cause share
 // an alert, which its kind and name identify.
 
 // raise adds an alert to the newest finding. The text may be empty if another finding describes the same alert.
-func (f *Findings) raise(kind saltpeter.AlertKind, name, text string) {
-	(*f)[len(*f)-1].Alert = &saltpeter.Alert{Kind: kind, Name: name, Text: text}
+func (f *Findings) raise(kind model.AlertKind, name, text string) {
+	(*f)[len(*f)-1].Alert = &model.Alert{Kind: kind, Name: name, Text: text}
 }
 
-func (f *Findings) hasAlert(kind saltpeter.AlertKind) bool {
+func (f *Findings) hasAlert(kind model.AlertKind) bool {
 	return slices.ContainsFunc(*f, func(c api.Check) bool { return c.Alert != nil && c.Alert.Kind == kind })
 }
 
 // listIntroductions begins the text of the alerts whose findings each contribute a node to a list.
-var listIntroductions = map[saltpeter.AlertKind]string{
-	saltpeter.AlertConfig: "The configuration files have errors, so changes to them are not active. " +
+var listIntroductions = map[model.AlertKind]string{
+	model.AlertConfig: "The configuration files have errors, so changes to them are not active. " +
 		"Affected nodes: ",
-	saltpeter.AlertCertificate: "The API certificate needs renewing on ",
+	model.AlertCertificate: "The API certificate needs renewing on ",
 }
 
 // AlertsOf returns one alert for each cause among the findings.
-func AlertsOf(checks []api.Check) (alerts []saltpeter.Alert) {
+func AlertsOf(checks []api.Check) (alerts []model.Alert) {
 	for i := range checks {
 		alert, ok := alertOf(&checks[i])
 		if !ok {
 			continue
 		}
-		k := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool {
+		k := slices.IndexFunc(alerts, func(a model.Alert) bool {
 			return a.Kind == alert.Kind && a.Name == alert.Name
 		})
 		alert.Sources = append([]string{"check=" + checks[i].Check, "node=" + checks[i].Node}, alert.Sources...)
@@ -57,13 +57,13 @@ func AlertsOf(checks []api.Check) (alerts []saltpeter.Alert) {
 }
 
 // alertOf returns the alert of a finding. A failed check has one even if it names none.
-func alertOf(c *api.Check) (alert saltpeter.Alert, ok bool) {
+func alertOf(c *api.Check) (alert model.Alert, ok bool) {
 	if c.Alert != nil {
 		return *c.Alert, true
 	}
 	name := "the check \"" + c.Check + "\" of " + cmp.Or(c.Node, "the cluster")
 	text := "The cluster is unhealthy: " + c.Line()
-	return saltpeter.Alert{Kind: saltpeter.AlertHealth, Name: name, Text: text}, c.Level == api.LevelFail
+	return model.Alert{Kind: model.AlertHealth, Name: name, Text: text}, c.Level == api.LevelFail
 }
 
 // faultyNodeLabel begins the sources that name the nodes because of which the cluster can't lose another.
@@ -71,30 +71,30 @@ const faultyNodeLabel = "faulty="
 
 // CausesOf returns the problems that must each have lasted before an alert is raised: the alert itself, and the fault
 // of each node behind it. So the short outages of different nodes don't add up. Kind and Name identify each cause.
-func CausesOf(alert saltpeter.Alert) []saltpeter.Alert {
-	causes := []saltpeter.Alert{alert}
+func CausesOf(alert model.Alert) []model.Alert {
+	causes := []model.Alert{alert}
 	for _, source := range alert.Sources {
 		if strings.HasPrefix(source, faultyNodeLabel) {
-			causes = append(causes, saltpeter.Alert{Kind: alert.Kind, Name: source})
+			causes = append(causes, model.Alert{Kind: alert.Kind, Name: source})
 		}
 	}
 	return causes
 }
 
-var kindsThatNodesReport = []saltpeter.AlertKind{
-	saltpeter.AlertDisk, saltpeter.AlertState, saltpeter.AlertHealth, saltpeter.AlertConfig, saltpeter.AlertCertificate,
+var kindsThatNodesReport = []model.AlertKind{
+	model.AlertDisk, model.AlertState, model.AlertHealth, model.AlertConfig, model.AlertCertificate,
 }
 
 // IsConcealed reports whether a worse problem among the detected ones keeps the cause of an open alert from being
 // checked. A node that doesn't answer says nothing about its disk, for example, and that is no recovery.
-func IsConcealed(open saltpeter.Alert, detected []saltpeter.Alert) bool {
+func IsConcealed(open model.Alert, detected []model.Alert) bool {
 	if !slices.Contains(kindsThatNodesReport, open.Kind) {
 		return false
 	}
 	// An alert from before fsm.Rules8 may have any source.
 	hasSource := func(label string) bool { return len(open.Sources) == 0 || slices.Contains(open.Sources, label) }
-	return slices.ContainsFunc(detected, func(worse saltpeter.Alert) bool {
-		return (worse.Kind == saltpeter.AlertNode && hasSource("node="+worse.Name)) ||
-			(worse.Kind == saltpeter.AlertSalt && hasSource("check=salt"))
+	return slices.ContainsFunc(detected, func(worse model.Alert) bool {
+		return (worse.Kind == model.AlertNode && hasSource("node="+worse.Name)) ||
+			(worse.Kind == model.AlertSalt && hasSource("check=salt"))
 	})
 }

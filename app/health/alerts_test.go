@@ -4,41 +4,41 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestEachCauseIsOneAlert(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(f *Facts, m *api.ClusterMember, host *HostReport)
-		kind   saltpeter.AlertKind
+		kind   model.AlertKind
 		text   string
 	}{
 		"full disk": {func(_ *Facts, m *api.ClusterMember, host *HostReport) {
 			*host = HostReport{DiskFree: 1, DiskAll: 100, Faults: []string{diskFullProblem}}
 			m.Stuck = host.Shortfall(true)
-		}, saltpeter.AlertDisk, "Only 1 % of the disk of node n2 is free; the leader's disk"},
+		}, model.AlertDisk, "Only 1 % of the disk of node n2 is free; the leader's disk"},
 		"clock": {func(_ *Facts, m *api.ClusterMember, _ *HostReport) {
 			m.ClockMillis = new(int64(9000))
-		}, saltpeter.AlertHealth, "The clock of node n2 is 9s off"},
+		}, model.AlertHealth, "The clock of node n2 is 9s off"},
 		"link": {func(f *Facts, m *api.ClusterMember, _ *HostReport) {
 			f.Status.Members[0].Stuck = "has no reliable link to n2"
 			m.Stuck = "has no reliable link to n1"
-		}, saltpeter.AlertHealth, "link to n2; Node n2 has no reliable link to n1"},
+		}, model.AlertHealth, "link to n2; Node n2 has no reliable link to n1"},
 		"fault without an alert of its own": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
 			host.Faults = []string{"the clock has jumped"}
-		}, saltpeter.AlertHealth, "n2: the clock has jumped"},
+		}, model.AlertHealth, "n2: the clock has jumped"},
 		"second cluster that only a follower sees": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
 			host.Membership = []string{"both clusters start the jobs"}
-		}, saltpeter.AlertHealth, "both clusters"},
+		}, model.AlertHealth, "both clusters"},
 		"Salt on a follower": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
 			host.Salt = "refused"
-		}, saltpeter.AlertHealth, "n2 can't start jobs if it leads: refused"},
+		}, model.AlertHealth, "n2 can't start jobs if it leads: refused"},
 		"Salt everywhere": {func(f *Facts, _ *api.ClusterMember, host *HostReport) {
 			host.Salt = "silent"
 			f.SaltProblem = "silent"
 			f.Masters = []api.SaltMaster{{Name: "a", Problem: "silent", Silent: true}}
-		}, saltpeter.AlertSalt, "No machine can be reached: silent"},
+		}, model.AlertSalt, "No machine can be reached: silent"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := []api.ClusterMember{
@@ -75,8 +75,8 @@ func TestEachNodeHasItsOwnAlerts(t *testing.T) {
 		t.Errorf("alerts = %+v, want six for each node", alerts)
 	}
 	for _, a := range alerts {
-		bySilence := IsConcealed(a, []saltpeter.Alert{{Kind: saltpeter.AlertNode, Name: "n2"}})
-		bySalt := IsConcealed(a, []saltpeter.Alert{{Kind: saltpeter.AlertSalt}})
+		bySilence := IsConcealed(a, []model.Alert{{Kind: model.AlertNode, Name: "n2"}})
+		bySalt := IsConcealed(a, []model.Alert{{Kind: model.AlertSalt}})
 		if bySilence != strings.HasSuffix(a.Name, "n2") || bySalt != strings.HasSuffix(a.Text, "refused") {
 			t.Errorf("%+v is concealed by a silent n2: %t; by an outage of Salt: %t", a, bySilence, bySalt)
 		}

@@ -5,23 +5,23 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // FailingChannels returns an alert for each notification channel to which delivery has failed for a minute.
-func FailingChannels(readers []saltpeter.FeedReader, now time.Time) (alerts []saltpeter.Alert) {
+func FailingChannels(readers []model.FeedReader, now time.Time) (alerts []model.Alert) {
 	for i := range readers {
 		r := &readers[i]
-		if !saltpeter.IsChannelReader(r.Name) || r.Problem == "" || now.Sub(time.UnixMilli(r.Since)) < time.Minute {
+		if !model.IsChannelReader(r.Name) || r.Problem == "" || now.Sub(time.UnixMilli(r.Since)) < time.Minute {
 			continue
 		}
 
 		// A channel has a second reader for output.
-		name := saltpeter.ChannelOfReader(r.Name)
-		if !slices.ContainsFunc(alerts, func(a saltpeter.Alert) bool { return a.Name == name }) {
+		name := model.ChannelOfReader(r.Name)
+		if !slices.ContainsFunc(alerts, func(a model.Alert) bool { return a.Name == name }) {
 			text := fmt.Sprintf("Delivery to channel %s fails: %s", name, r.Problem)
-			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertChannel, Name: name, Text: text})
+			alerts = append(alerts, model.Alert{Kind: model.AlertChannel, Name: name, Text: text})
 		}
 	}
 	return alerts
@@ -31,13 +31,13 @@ func FailingChannels(readers []saltpeter.FeedReader, now time.Time) (alerts []sa
 const searchOutageTime = time.Hour
 
 // checkSearchServers warns of each search server that has not accepted documents for a while.
-func (f *Findings) checkSearchServers(readers []saltpeter.FeedReader, now time.Time) {
+func (f *Findings) checkSearchServers(readers []model.FeedReader, now time.Time) {
 	for i := range readers {
 		r := &readers[i]
-		isSearch := r.Name == saltpeter.ReaderElasticsearch || r.Name == saltpeter.ReaderOpensearch
+		isSearch := r.Name == model.ReaderElasticsearch || r.Name == model.ReaderOpensearch
 		if isSearch && r.Problem != "" && now.Sub(time.UnixMilli(r.Since)) >= searchOutageTime {
 			f.Add(api.LevelWarn, "search", noNode, "see: spctl status", "delivery to %s fails: %s", r.Name, r.Problem)
-			f.raise(saltpeter.AlertHealth, "delivery to "+r.Name, "Delivery to "+r.Name+" fails: "+r.Problem)
+			f.raise(model.AlertHealth, "delivery to "+r.Name, "Delivery to "+r.Name+" fails: "+r.Problem)
 		}
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -43,8 +43,8 @@ type Facts struct {
 	Masters []api.SaltMaster
 	// SaltProblem says why this node can reach no machine.
 	SaltProblem     string
-	FailingChannels []saltpeter.Alert
-	Retention       []saltpeter.Alert
+	FailingChannels []model.Alert
+	Retention       []model.Alert
 
 	// ofState holds the findings that come from the replicated state.
 	ofState Findings
@@ -54,7 +54,7 @@ type Facts struct {
 type Sources struct {
 	Masters     func(context.Context) []api.SaltMaster
 	SaltProblem func() string
-	Retention   func() []saltpeter.Alert
+	Retention   func() []model.Alert
 }
 
 // Gather returns the facts for the status, the health and the alerts.
@@ -87,7 +87,7 @@ func (facts *Facts) Check() api.Health {
 	f := Findings(CheckCluster(facts.Status, facts.Hosts, facts.Duplicates).Checks)
 	if facts.SaltProblem != "" {
 		f.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", facts.SaltProblem)
-		f.raise(saltpeter.AlertSalt, "", "No machine can be reached: "+facts.SaltProblem)
+		f.raise(model.AlertSalt, "", "No machine can be reached: "+facts.SaltProblem)
 	}
 	f.AddMasters(facts.Masters)
 	f = append(f, facts.ofState...)
@@ -98,13 +98,13 @@ func (facts *Facts) Check() api.Health {
 		host := facts.Hosts[m.ID]
 		if host.Salt != "" && facts.SaltProblem == "" {
 			f.Add(api.LevelWarn, "salt", m.Name, "see: spctl doctor --all", "%s", host.Salt)
-			f.raise(saltpeter.AlertHealth, "Salt on "+m.Name,
+			f.raise(model.AlertHealth, "Salt on "+m.Name,
 				"Node "+m.Name+" can't start jobs if it leads: "+host.Salt)
 		}
 		fault := strings.Join(host.Membership, "; ")
 		if fault != "" && len(facts.Status.Faults)+len(facts.Duplicates) == 0 {
 			f.Add(api.LevelWarn, "cluster", m.Name, "see spctl cluster health on that node", "%s", fault)
-			f.raise(saltpeter.AlertHealth, membershipAlertName, "Node "+m.Name+": "+fault)
+			f.raise(model.AlertHealth, membershipAlertName, "Node "+m.Name+": "+fault)
 		}
 	}
 
@@ -137,7 +137,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 
 	if warning := SumBacklogs(reports).Warning(); warning != "" {
 		f.Add(api.LevelWarn, "load", noNode, backlog.Advice, "%s", warning)
-		f.raise(saltpeter.AlertOverload, "", warning)
+		f.raise(model.AlertOverload, "", warning)
 	} else {
 		f.checkNetworkLinks(reports) // busy nodes answer slowly on any network
 	}
@@ -164,7 +164,7 @@ func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]st
 				"and start them with --join; after a recovery by mistake, first read: spctl help recovery"
 		}
 		f.Add(api.LevelFail, "cluster", noNode, hint, "%s", fault)
-		f.raise(saltpeter.AlertHealth, membershipAlertName, "The cluster is unhealthy: "+fault)
+		f.raise(model.AlertHealth, membershipAlertName, "The cluster is unhealthy: "+fault)
 	}
 }
 
@@ -236,7 +236,7 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 				"and recovering it would then run every job twice; start the nodes that are down, "+
 				"and only if most are gone for good, see \"Lost majority\" in: spctl help recovery",
 			"no leader is known")
-		f.raise(saltpeter.AlertLeader, "", "")
+		f.raise(model.AlertLeader, "", "")
 		return
 	}
 	f.Add(api.LevelOK, "leader", noNode, noHint, "%s leads, term %d", status.Leader, status.Term)
@@ -264,7 +264,7 @@ func (f *Findings) checkVoterCount(view *fsm.View, now func() time.Time) {
 	hint := fmt.Sprintf("add a node, or set min_voters: %d if you want no more", voters)
 	f.Add(api.LevelWarn, "voters", noNode, hint, "the cluster %s", text)
 	if now().Sub(time.UnixMilli(shrunkMillis)) >= replacementTime {
-		f.raise(saltpeter.AlertVoters, "", "The cluster "+text+"; "+hint)
+		f.raise(model.AlertVoters, "", "The cluster "+text+"; "+hint)
 	}
 }
 
@@ -281,7 +281,7 @@ func (f *Findings) raiseMissingReserve(status *api.Cluster) {
 			sources = append(sources, faultyNodeLabel+m.Name)
 		}
 	}
-	f.raise(saltpeter.AlertQuorum, "", fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
+	f.raise(model.AlertQuorum, "", fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
 		status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready")))
 	(*f)[len(*f)-1].Alert.Sources = sources
 }
@@ -293,7 +293,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember, mayRemove bool) {
 	if m.Problem != "" {
 		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it",
 			"answers, but %s", m.Problem)
-		f.raise(saltpeter.AlertNode, m.Name, "Node "+m.Name+" answers, but "+m.Problem)
+		f.raise(model.AlertNode, m.Name, "Node "+m.Name+" answers, but "+m.Problem)
 		return
 	}
 	if m.State == "unreachable" {
@@ -302,7 +302,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember, mayRemove bool) {
 			hint += " if it is gone for good: " + plain.SpctlCommand("cluster remove", m.Name)
 		}
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
-		f.raise(saltpeter.AlertNode, m.Name, "Node "+m.Name+" does not answer")
+		f.raise(model.AlertNode, m.Name, "Node "+m.Name+" does not answer")
 		return
 	}
 
@@ -366,7 +366,7 @@ func (f *Findings) CheckClock(node string, skew time.Duration) {
 	case skew.Abs() > MaxClockSkew:
 		f.Add(api.LevelFail, "clock", node, hint,
 			"its clock is %s off the leader's (a node more than %s off the median does not lead)", skew, MaxClockSkew)
-		f.raise(saltpeter.AlertHealth, "the clock of "+node,
+		f.raise(model.AlertHealth, "the clock of "+node,
 			fmt.Sprintf("The clock of node %s is %s off the leader's", node, skew))
 	case skew.Abs() > warnClockSkew:
 		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, warnClockSkew)
@@ -392,7 +392,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			f.Add(api.LevelFail, "disk", node,
 				"free some space before the node stops; Saltpeter deletes its old output itself",
 				"%d %% of its disk is free", freePercent)
-			f.raise(saltpeter.AlertDisk, node,
+			f.raise(model.AlertDisk, node,
 				fmt.Sprintf("Only %d %% of the disk of node %s is free", freePercent, node))
 		case freePercent < warnFreeDiskPercent:
 			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself",
@@ -407,7 +407,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	for _, fault := range report.Faults {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", fault)
 		if fault == diskFullProblem {
-			f.raise(saltpeter.AlertDisk, node, fault)
+			f.raise(model.AlertDisk, node, fault)
 		}
 	}
 
@@ -419,7 +419,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			level = api.LevelFail
 		}
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", problem)
-		f.raise(saltpeter.AlertCertificate, "", node+" ("+problem+")")
+		f.raise(model.AlertCertificate, "", node+" ("+problem+")")
 	}
 
 	for _, p := range report.Settings {
@@ -429,7 +429,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	if report.Errors > 0 {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
 			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))
-		f.raise(saltpeter.AlertConfig, "", node+" ("+units.FormatCount(report.Errors, "error")+")")
+		f.raise(model.AlertConfig, "", node+" ("+units.FormatCount(report.Errors, "error")+")")
 	}
 }
 
@@ -442,16 +442,16 @@ func (f *Findings) CheckStoredFiles(node string, report *HostReport) {
 	if report.Damaged != "" {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
 			"can't read a stored file: %s", report.Damaged)
-		f.raise(saltpeter.AlertHealth, "the files of "+node, "Node "+node+" can't read a file: "+report.Damaged)
+		f.raise(model.AlertHealth, "the files of "+node, "Node "+node+" can't read a file: "+report.Damaged)
 	}
 	if paths := report.DamagedFiles; len(paths) > 0 {
 		text := fmt.Sprintf("has %s, such as %s", units.FormatCount(len(paths), "damaged file"), paths[0])
 		f.Add(api.LevelWarn, "disk", node, "check the disk; the node replaces such files itself", "%s", text)
-		f.raise(saltpeter.AlertHealth, "the files of "+node, "Node "+node+" "+text)
+		f.raise(model.AlertHealth, "the files of "+node, "Node "+node+" "+text)
 	}
 	if report.RecentLoss {
 		const text = "output or events were lost in the last hour, because no node had an intact copy"
 		f.Add(api.LevelWarn, "segments", node, "check the disks; runs and their results are kept", text)
-		f.raise(saltpeter.AlertHealth, "stored output", "Some "+text)
+		f.raise(model.AlertHealth, "stored output", "Some "+text)
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func newHealthyCluster() (*api.Cluster, map[string]HostReport) {
@@ -153,16 +153,16 @@ func TestSearchServerThatKeepsFailingHasAlert(t *testing.T) {
 		age          time.Duration
 		wantAlerts   int
 	}{
-		{"restart", saltpeter.ReaderElasticsearch, 59 * time.Minute, 0},
-		{"outage", saltpeter.ReaderOpensearch, time.Hour, 1},
-		{"another reader", saltpeter.ReaderHeartbeat, time.Hour, 0},
+		{"restart", model.ReaderElasticsearch, 59 * time.Minute, 0},
+		{"outage", model.ReaderOpensearch, time.Hour, 1},
+		{"another reader", model.ReaderHeartbeat, time.Hour, 0},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			reader := saltpeter.FeedReader{Name: test.reader, Problem: "refused", Since: now.Add(-test.age).UnixMilli()}
+			reader := model.FeedReader{Name: test.reader, Problem: "refused", Since: now.Add(-test.age).UnixMilli()}
 			var f Findings
 
-			f.checkSearchServers([]saltpeter.FeedReader{reader}, now)
+			f.checkSearchServers([]model.FeedReader{reader}, now)
 
 			if alerts := AlertsOf(f); len(alerts) != test.wantAlerts || !f.Health().Healthy {
 				t.Errorf("findings = %+v, want %d alerts and no failure", f, test.wantAlerts)

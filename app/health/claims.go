@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -44,7 +44,7 @@ func (c *ClaimStats) EndLeaderTerm() {
 
 // Record measures how late the scheduler created each new run. Each claim is a request to create a run, and results[i]
 // is the outcome of claims[i]. claimedMillis is the time of the requests, in Unix milliseconds.
-func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
+func (c *ClaimStats) Record(claimedMillis int64, claims []model.Claim, results []model.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

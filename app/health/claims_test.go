@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestClaimLagStats(t *testing.T) {
@@ -16,7 +16,7 @@ func TestClaimLagStats(t *testing.T) {
 		}
 		stats.BeginLeaderTerm()
 		claim := func(lag int64, run uint64) {
-			stats.Record(50_000+lag, []saltpeter.Claim{{Tick: 50}}, []saltpeter.ClaimResult{{Run: run}})
+			stats.Record(50_000+lag, []model.Claim{{Tick: 50}}, []model.ClaimResult{{Run: run}})
 		}
 		claim(99_999, 0) // a skipped tick is not counted
 		for lag := range int64(200) {
@@ -49,11 +49,11 @@ func TestClaimLagStats(t *testing.T) {
 func TestRecentLagForgetsLateStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stats ClaimStats
-		stats.Record(9000, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 1}})
+		stats.Record(9000, []model.Claim{{}}, []model.ClaimResult{{Run: 1}})
 		atFirst := stats.RecentLag()
 
 		time.Sleep(6 * time.Minute)
-		stats.Record(7, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 2}})
+		stats.Record(7, []model.Claim{{}}, []model.ClaimResult{{Run: 2}})
 
 		if later := stats.RecentLag(); atFirst != 9000 || later != 7 {
 			t.Errorf("the lag is %d and then %d ms, want 9000 and 7", atFirst, later)
@@ -65,7 +65,7 @@ func TestRecentLagShowsRareStartsThatKeepBeingLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stats ClaimStats
 		for i, step := range []struct{ lag, want int64 }{{9000, 0}, {8000, 8000}, {7, 7}} {
-			stats.Record(step.lag, []saltpeter.Claim{{}}, []saltpeter.ClaimResult{{Run: 1}})
+			stats.Record(step.lag, []model.Claim{{}}, []model.ClaimResult{{Run: 1}})
 			time.Sleep(15 * time.Minute)
 
 			if got := stats.RecentLag(); got != step.want {

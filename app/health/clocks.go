@@ -14,7 +14,7 @@ import (
 
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // The leader starts jobs by its own wall clock, so a leader with a wrong clock would start them at the wrong time. It

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The reserve file is created while there is free space, and deleted when a node starts on a full disk.
@@ -83,7 +83,7 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 
 func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	host := func(free, total uint64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
 		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(0, 100*mib)}
@@ -111,7 +111,7 @@ func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 // it.
 func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
-	settings := saltpeter.DefaultSettings() // 2 GiB of output, 256 MiB of events
+	settings := model.DefaultSettings() // 2 GiB of output, 256 MiB of events
 	host := func(free, total uint64, outputBytes int64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
 		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(outputBytes, 0)}

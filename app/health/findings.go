@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Findings is a list of health check results.
@@ -43,10 +43,10 @@ func (f *Findings) AddMasters(masters []api.SaltMaster) {
 			level = api.LevelFail
 		}
 		f.Add(level, "salt", "", "see: spctl doctor", "%s", m.Problem)
-		if m.Silent && f.hasAlert(saltpeter.AlertSalt) {
-			f.raise(saltpeter.AlertSalt, "", "")
+		if m.Silent && f.hasAlert(model.AlertSalt) {
+			f.raise(model.AlertSalt, "", "")
 		} else {
-			f.raise(saltpeter.AlertHealth, MasterAlertPrefix+m.Name, m.Problem)
+			f.raise(model.AlertHealth, MasterAlertPrefix+m.Name, m.Problem)
 		}
 	}
 }

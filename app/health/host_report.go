@@ -1,9 +1,9 @@
 package health
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/internal/statecheck"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 // HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
@@ -52,7 +52,7 @@ type HostReport struct {
 	// State is the hash of the node's state at the last checkpoint.
 	State statecheck.Hash `cbor:"21,keyasint,omitzero"`
 	// Settings has a warning for each setting that the node can't use, or that needs a restart.
-	Settings []saltpeter.Problem `cbor:"22,keyasint,omitempty"`
+	Settings []model.Problem `cbor:"22,keyasint,omitempty"`
 	// Backlog is the work that waits on this node.
 	Backlog backlog.ByJob `cbor:"23,keyasint,omitempty"`
 	// Salt says why the node can reach no machine, and Membership lists the faults that it sees in its cluster.

@@ -5,8 +5,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Job logs are only a copy of the stored output, so they must never take the room that the data needs.
@@ -67,13 +67,13 @@ func (f *Findings) checkJobLogs(node, pausedDir, problem string) {
 	if problem != "" {
 		text := "can't write its job logs: " + problem
 		f.Add(api.LevelWarn, "disk", node, "they catch up once that is fixed", "%s", text)
-		f.raise(saltpeter.AlertHealth, "the job logs of "+node, "Node "+node+" "+text)
+		f.raise(model.AlertHealth, "the job logs of "+node, "Node "+node+" "+text)
 	}
 	if pausedDir == "" {
 		return
 	}
 	const hint = "delete or compress old logs, move logdir to another disk, or lower output_total"
 	f.Add(api.LevelWarn, "disk", node, hint, "its job logs in %s are paused to leave room for its data", pausedDir)
-	f.raise(saltpeter.AlertHealth, "the job logs of "+node,
+	f.raise(model.AlertHealth, "the job logs of "+node,
 		"Node "+node+" has paused its job logs in "+pausedDir+" to leave room for its data: "+hint)
 }

@@ -3,8 +3,8 @@ package health
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -87,7 +87,7 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 	if m.Diverged {
 		f.Add(api.LevelFail, "state", m.Name, "keep a copy of its data directory, and replace the node",
 			"its state differs from that of the other nodes")
-		f.raise(saltpeter.AlertState, m.Name,
+		f.raise(model.AlertState, m.Name,
 			"The state of node "+m.Name+" differs from that of the others, so the node must be replaced")
 	}
 	if m.Stuck != "" && m.Voter {
@@ -96,11 +96,11 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 			"%s, so it can't replace a lost node", m.Stuck)
 		switch text := "Node " + m.Name + " " + m.Stuck; m.Stuck {
 		case shortOfSpace:
-			f.raise(saltpeter.AlertDisk, m.Name, "")
+			f.raise(model.AlertDisk, m.Name, "")
 		case slowToWrite, behindLeader:
-			f.raise(saltpeter.AlertHealth, "the speed of "+m.Name, text)
+			f.raise(model.AlertHealth, "the speed of "+m.Name, text)
 		default: // a broken link shows at both of its ends
-			f.raise(saltpeter.AlertHealth, "the network", text)
+			f.raise(model.AlertHealth, "the network", text)
 		}
 	}
 	if m.WriteMillis > slowWriteMillis {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 // Slow links produce a warning that suggests a raft_multiplier, whether or not leaders already change often. The

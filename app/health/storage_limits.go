@@ -1,8 +1,8 @@
 package health
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Every node stores all job output, the change feed (the events of all runs) and the Raft log. This file derives size
@@ -32,7 +32,7 @@ const (
 // The output limit can exceed output_total only if mayRaiseOutput is true. If one node's lack of disk space lowers the
 // output limit, the third result is the ID of that node.
 func StorageLimits(
-	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
+	hosts map[string]HostReport, settings *model.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
 	output, node = outputLimitFromDiskSpace(hosts, settings, mayRaiseOutput)
 	return output, feedLimitForDisks(hosts, settings), node
@@ -42,7 +42,7 @@ func StorageLimits(
 // new limit in bytes, or 0 to keep the configured limit (output_total). If a node's lack of space lowered the limit, it
 // also returns that node's ID.
 func outputLimitFromDiskSpace(
-	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaise bool,
+	hosts map[string]HostReport, settings *model.Settings, mayRaise bool,
 ) (override int64, node string) {
 	limit := uint64(settings.OutputTotal) //nolint:gosec // never negative
 
@@ -72,7 +72,7 @@ func outputLimitFromDiskSpace(
 
 // feedLimitForDisks returns a reduced size limit for the change feed, in bytes, if some host's disk is too small for
 // the feed_total setting. It returns 0 if no reduction is needed.
-func feedLimitForDisks(hosts map[string]HostReport, settings *saltpeter.Settings) (override int64) {
+func feedLimitForDisks(hosts map[string]HostReport, settings *model.Settings) (override int64) {
 	limit := uint64(settings.FeedTotal) //nolint:gosec // never negative
 	for _, host := range hosts {
 		shareOfDisk := max(host.DiskAll/feedDiskDivisor, minFeedBytes)

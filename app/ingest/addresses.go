@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // announceInterval is how often this node refreshes the list of gateway URLs that it gives to wrappers.
@@ -28,7 +28,7 @@ type Gateways struct {
 
 // URLsForJob returns the gateway URLs that a job's wrappers should dial. If the job sets saltpeter_server_host, that
 // address comes first. It is followed by this node's URL, and then by those of the other members.
-func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
+func (g *Gateways) URLsForJob(job *model.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0]) // this node's URL, which supplies the default port
 	if err != nil || job.ServerHost == "" {

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
@@ -69,12 +69,12 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 
 // Secrets returns the credentials for a launch's wrappers. The token authenticates a wrapper to the node. The pin is
 // the fingerprint of the CA that authenticates the node to the wrapper.
-func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
+func (k *LaunchKeys) Secrets(id model.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
 	keyID := view.LaunchKey(id)
 	token, caPin, ok := k.Keyring.LaunchCredentials(keyID, view.Epoch(), k.Cluster, id.String())
 	if !ok {
-		return "", "", saltpeter.Errorf(saltpeter.CodeConfig,
+		return "", "", model.Errorf(model.CodeConfig,
 			"launch %s was created with key %s, which %s does not list", id, keyID, k.Path)
 	}
 	return token, caPin.String(), nil
@@ -85,7 +85,7 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 //
 // ok is false if this node lacks the cluster key, or if any member's version is too old to derive keys.
 func (k *LaunchKeys) LocalMachineKey(
-	launch saltpeter.LaunchID, machine string,
+	launch model.LaunchID, machine string,
 ) (keyID string, key ed25519.PrivateKey, ok bool) {
 	view := k.State.View()
 	if !view.RulesActive(fsm.CodeRules2) {
@@ -114,11 +114,11 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 // ended never stops a node, even if a lost machine may still report.
 func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 	for keyID, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
-		runs = slices.DeleteFunc(runs, func(r *saltpeter.Run) bool { return r.State.Final() })
+		runs = slices.DeleteFunc(runs, func(r *model.Run) bool { return r.State.Final() })
 		if len(runs) == 0 || k.Keyring.HasKey(keyID) { // HasKey also returns true for the empty ID
 			continue
 		}
-		return saltpeter.Errorf(saltpeter.CodeConfig,
+		return model.Errorf(model.CodeConfig,
 			"%s does not list the key %s, which is needed by runs that are unfinished (%d): %s",
 			k.Path, keyID, len(runs), formatRunIDs(runs)).
 			WithHint("put that key's line back below the first until they finish, " +
@@ -132,7 +132,7 @@ func (k *LaunchKeys) DescribeRunsWithOldKeys() string {
 	if isRotating := len(k.Keyring.GossipKeys()) > 1; !isRotating {
 		return ""
 	}
-	var needOldKey []*saltpeter.Run
+	var needOldKey []*model.Run
 	for keyID, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
 		if keyID != "" && keyID != k.Keyring.NewestID() && k.Keyring.HasKey(keyID) {
 			needOldKey = append(needOldKey, runs...)
@@ -142,7 +142,7 @@ func (k *LaunchKeys) DescribeRunsWithOldKeys() string {
 }
 
 // formatRunIDs joins run IDs for an error message, and shortens the list if it is long.
-func formatRunIDs(runs []*saltpeter.Run) string {
+func formatRunIDs(runs []*model.Run) string {
 	var ids []string
 	for _, r := range runs {
 		ids = append(ids, r.ID)
@@ -155,7 +155,7 @@ func formatRunIDs(runs []*saltpeter.Run) string {
 }
 
 // Verify checks the token that a wrapper presents for a launch.
-func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
+func (k *LaunchKeys) Verify(ctx context.Context, launch model.LaunchID, token string) error {
 	if k.verifyTokenWithLocalState(launch, token) == nil {
 		return nil
 	}
@@ -168,6 +168,6 @@ func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, toke
 	return k.verifyTokenWithLocalState(launch, token)
 }
 
-func (k *LaunchKeys) verifyTokenWithLocalState(launch saltpeter.LaunchID, token string) error {
+func (k *LaunchKeys) verifyTokenWithLocalState(launch model.LaunchID, token string) error {
 	return k.Keyring.VerifyStartToken(token, k.State.View().Epoch(), k.Cluster, launch.String())
 }

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/ratelimit"
-	"github.com/syscollective/saltpeter/internal/saltargs"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltargs"
+	"github.com/syscollective/saltpeter/internal/sys/ratelimit"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // A wrapper is the program that runs commands on a machine. Within one run, that machine is called a target. The
@@ -29,10 +29,10 @@ import (
 // Scheduler is the part of the scheduler that tracks signs of life from the wrappers that run commands.
 type Scheduler interface {
 	// Contact records a sign of life from the target's wrapper.
-	Contact(ref saltpeter.TargetRef)
+	Contact(ref model.TargetRef)
 	// Doubts reports whether the target's machine may have rebooted. It suspects a reboot if the wrapper got permission
 	// to run the command, and has now been silent for too long.
-	Doubts(ref saltpeter.TargetRef) bool
+	Doubts(ref model.TargetRef) bool
 }
 
 // Options configures a Leader.
@@ -41,9 +41,9 @@ type Options struct {
 	Committer *commit.Committer
 	Barrier   func(context.Context) error // blocks until State includes all acknowledged writes
 	Scheduler Scheduler
-	Launched  func(saltpeter.WrapperInfo) // called whenever a launched wrapper makes contact
+	Launched  func(model.WrapperInfo) // called whenever a launched wrapper makes contact
 	// Admit is as in package scheduler. If it is nil, no request has to wait.
-	Admit     func(context.Context, *saltpeter.GrantRequest) (done func(), askAgainAfter time.Duration)
+	Admit     func(context.Context, *model.GrantRequest) (done func(), askAgainAfter time.Duration)
 	DiskShort func() bool // reports whether disk space is too low to accept output
 }
 
@@ -54,7 +54,7 @@ type Leader struct {
 	// SharedBarrier.
 	sharedBarrier func(context.Context) error
 	// chunkLimiter limits the rate of small output chunks per target.
-	chunkLimiter *ratelimit.RateLimiter[saltpeter.TargetRef]
+	chunkLimiter *ratelimit.RateLimiter[model.TargetRef]
 }
 
 // NewLeader returns a Leader with the given options.
@@ -62,7 +62,7 @@ func NewLeader(options Options) *Leader {
 	return &Leader{
 		options:       options,
 		sharedBarrier: SharedBarrier(options.Barrier),
-		chunkLimiter:  ratelimit.New[saltpeter.TargetRef](chunkInterval, chunkBurst),
+		chunkLimiter:  ratelimit.New[model.TargetRef](chunkInterval, chunkBurst),
 	}
 }
 
@@ -72,7 +72,7 @@ const maxQueueTime = 15 * time.Minute
 
 // Hello tells a newly connected wrapper which runs were launched on its machine. The list may be stale. That is
 // harmless, because the wrapper still needs the leader's permission to start each run.
-func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+func (l *Leader) Hello(ctx context.Context, info model.WrapperInfo) ([]model.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
 	targets := view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
@@ -84,12 +84,12 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		view = l.options.State.View()
 		targets = view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
 		if len(targets) == 0 {
-			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q",
+			return nil, model.Errorf(model.CodeNotFound, "there is no launch %s for machine %q",
 				info.Launch, info.Machine)
 		}
 	}
 
-	runs := make([]saltpeter.LaunchedRun, 0, len(targets))
+	runs := make([]model.LaunchedRun, 0, len(targets))
 	for _, target := range targets {
 		run, job, ok := lookupRunAndJob(view, target.Ref)
 		if !ok {
@@ -103,7 +103,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 			remaining := l.remainingDelaySinceLaunch(&target, job.SplayDelay(target.Machine))
 			delay = max(remaining, 0)
 		}
-		runs = append(runs, saltpeter.LaunchedRun{
+		runs = append(runs, model.LaunchedRun{
 			Ref:          target.Ref,
 			Run:          run.ID,
 			Job:          run.Job,
@@ -119,9 +119,9 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 }
 
 // Start decides whether a wrapper may start its command. If so, the response includes the command to run.
-func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (l *Leader) Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error) {
 	if delay := l.recordStartRequest(&req); delay > 0 {
-		return saltpeter.GrantResponse{After: delay}, nil
+		return model.GrantResponse{After: delay}, nil
 	}
 
 	if _, job, ok := lookupRunAndJob(l.options.State.View(), req.Ref); ok && job.Reboot == nil {
@@ -131,12 +131,12 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	// Commit the request, unless the answer is already known.
 	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
-		return saltpeter.GrantResponse{}, err
+		return model.GrantResponse{}, err
 	}
 	if !decided && l.options.Admit != nil {
 		done, delay := l.options.Admit(ctx, &req)
 		if done == nil {
-			return saltpeter.GrantResponse{After: delay}, nil
+			return model.GrantResponse{After: delay}, nil
 		}
 		defer done()
 	}
@@ -144,12 +144,12 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		req.HasReloaded = false
 		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Ask: req})
 		if err != nil {
-			return saltpeter.GrantResponse{}, err
+			return model.GrantResponse{}, err
 		}
 		outcome = result.(fsm.GrantResult)
 	}
 
-	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
+	resp := model.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
 		resp.Spec = l.buildCommandSpec(req.Ref, req.Nonce)
 		if resp.Spec == nil {
@@ -161,7 +161,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 
 // recordStartRequest records that the wrapper has contacted the leader, if it belongs to the target that it asks for.
 // If the wrapper is too early because of the job's splay, the result is how long it must wait.
-func (l *Leader) recordStartRequest(req *saltpeter.GrantRequest) (delay time.Duration) {
+func (l *Leader) recordStartRequest(req *model.GrantRequest) (delay time.Duration) {
 	wrapper := &req.Sight // the wrapper that is asking
 	target, ok := l.options.State.View().Target(req.Ref)
 	if !ok || target.Launch != wrapper.Launch || target.Machine != wrapper.Machine {
@@ -170,7 +170,7 @@ func (l *Leader) recordStartRequest(req *saltpeter.GrantRequest) (delay time.Dur
 
 	l.options.Launched(*wrapper)
 	// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
-	awaitsGrant := target.State == saltpeter.Launched
+	awaitsGrant := target.State == model.Launched
 	if awaitsGrant || target.Nonce == req.Nonce {
 		l.options.Scheduler.Contact(req.Ref)
 	}
@@ -180,7 +180,7 @@ func (l *Leader) recordStartRequest(req *saltpeter.GrantRequest) (delay time.Dur
 // lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If
 // err is nil and decided is false, the caller must commit the request to get an answer.
 func (l *Leader) lookupGrantDecision(
-	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
+	ctx context.Context, ref model.TargetRef, info *model.WrapperInfo, nonce model.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
 	// If the grant holder has gone silent and a different wrapper asks, the machine may have rebooted. Refuse at once.
 	// The state machine would mistake the two wrappers for two hosts with the same machine name.
@@ -204,7 +204,7 @@ func (l *Leader) lookupGrantDecision(
 
 // buildCommandSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no
 // longer has the run, or the step that was granted to the nonce.
-func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce) *saltpeter.CommandSpec {
+func (l *Leader) buildCommandSpec(ref model.TargetRef, nonce model.Nonce) *model.CommandSpec {
 	view := l.options.State.View()
 	run, job, ok := lookupRunAndJob(view, ref)
 	if !ok {
@@ -219,7 +219,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 	}
 
 	origin, historyID := view.Lineage()
-	spec := &saltpeter.CommandSpec{
+	spec := &model.CommandSpec{
 		Ref:             ref,
 		Run:             run.ID,
 		Job:             run.Job,
@@ -236,7 +236,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		LogDir:          job.WrapperLogDir,
 		LogLevel:        job.WrapperLogLevel,
 		Heartbeat:       run.HeartbeatInterval(),
-		ExecWithin:      saltpeter.GrantTTL(run.LostAfter()),
+		ExecWithin:      model.GrantTTL(run.LostAfter()),
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 		StartKey:        startKey(view, run, &target),
@@ -250,10 +250,10 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 	if job.Function != "" {
 		spec.Function = job.Function
 		spec.FailsOnFalse = true
-		spec.Command = saltpeter.TooOldCommand
+		spec.Command = model.TooOldCommand
 	} else if len(spec.Secrets) > 0 || len(spec.Limits) > 0 {
 		spec.Script = spec.Command
-		spec.Command = saltpeter.TooOldCommand
+		spec.Command = model.TooOldCommand
 	}
 
 	// The API has checked the values, but the function may have been edited since.
@@ -264,13 +264,13 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 	return spec
 }
 
-// startKey returns the [saltpeter.CommandSpec.StartKey] of the command that a target has been granted.
-func startKey(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) string {
-	step := saltpeter.StepCommand
+// startKey returns the [model.CommandSpec.StartKey] of the command that a target has been granted.
+func startKey(view *fsm.View, run *model.Run, target *model.Target) string {
+	step := model.StepCommand
 	if target.Reboot != nil {
 		step = target.Reboot.Step
 	}
-	if step == saltpeter.StepIf || step == saltpeter.StepCheck {
+	if step == model.StepIf || step == model.StepCheck {
 		return ""
 	}
 	// The ID alone would not do: once a run is deleted, a job that starts very often can get its ID again.
@@ -278,20 +278,20 @@ func startKey(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) stri
 	return fmt.Sprintf("%s %d %q %q %d %d", view.ClusterID(), view.Epoch(), target.Machine, run.ID, due, step)
 }
 
-// startSlot returns the [saltpeter.CommandSpec.Slot] of a target. Retries and catch-ups inherit the scheduled time of
+// startSlot returns the [model.CommandSpec.Slot] of a target. Retries and catch-ups inherit the scheduled time of
 // their first run. Each failure that the machine has reported begins a new slot, which either history may take.
-func startSlot(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) string {
-	if target.Reboot != nil && target.Reboot.Step != saltpeter.StepCommand {
+func startSlot(view *fsm.View, run *model.Run, target *model.Target) string {
+	if target.Reboot != nil && target.Reboot.Step != model.StepCommand {
 		return ""
 	}
 	failures := 0
-	for run.Cause == saltpeter.CauseRetry || run.Cause == saltpeter.CauseCatchUp {
+	for run.Cause == model.CauseRetry || run.Cause == model.CauseCatchUp {
 		parent, ok := view.RunByID(run.Parent)
 		if !ok || parent.Num >= run.Num {
 			return ""
 		}
 		earlier, _ := view.FindTarget(parent.Num, target.Machine)
-		if earlier.State == saltpeter.Failed || earlier.State == saltpeter.TimedOut {
+		if earlier.State == model.Failed || earlier.State == model.TimedOut {
 			failures++
 		}
 		run = parent
@@ -305,7 +305,7 @@ func startSlot(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) str
 
 // commandEnv returns the environment variables for a command. They are the job's variables plus the run's, and the
 // run's take precedence. A run has variables if a user set them, or if another run triggered it.
-func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
+func commandEnv(run *model.Run, job *model.Job) map[string]string {
 	variables := run.Variables()
 	if len(variables) == 0 {
 		return job.Env
@@ -318,7 +318,7 @@ func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 
 // Resume returns a target's state to a wrapper that has reconnected. It waits for a Raft barrier first, so that the
 // state is current.
-func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+func (l *Leader) Resume(ctx context.Context, req model.ResumeRequest) (model.ResumeResponse, error) {
 	// Anyone can send this request, so only the grant holder bypasses the rate limit for barriers.
 	barrier := l.sharedBarrier
 	staleTarget, _ := l.options.State.View().Target(req.Ref)
@@ -326,14 +326,14 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 		barrier = l.options.Barrier
 	}
 	if err := barrier(ctx); err != nil {
-		return saltpeter.ResumeResponse{}, err
+		return model.ResumeResponse{}, err
 	}
 
 	target, ok := targetForWrapper(l.options.State.View(), req.Ref, req.Nonce)
 	if !ok {
-		return saltpeter.ResumeResponse{Unknown: true}, nil
+		return model.ResumeResponse{Unknown: true}, nil
 	}
-	resp := saltpeter.ResumeResponse{
+	resp := model.ResumeResponse{
 		State:  target.State,
 		Winner: isGrantHolder(&target, req.Nonce),
 		Done:   target.Done,
@@ -347,26 +347,26 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	}
 	l.options.Scheduler.Contact(req.Ref)
 	resp.Machine = target.Machine
-	if target.State == saltpeter.Granted {
+	if target.State == model.Granted {
 		resp.Spec = l.buildCommandSpec(req.Ref, req.Nonce)
 	}
 	return resp, nil
 }
 
 // isGrantHolder reports whether the nonce belongs to the wrapper that was given permission to run the target's command.
-func isGrantHolder(target *saltpeter.Target, nonce saltpeter.Nonce) bool {
+func isGrantHolder(target *model.Target, nonce model.Nonce) bool {
 	return target.Won && target.Nonce == nonce
 }
 
 // RefuseLock records that a wrapper did not start its command, because another run holds the job's lock on that
 // machine.
-func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
+func (l *Leader) RefuseLock(ctx context.Context, refusal model.LockRefusal) (struct{}, error) {
 	wrapper := &refusal.Sight // the wrapper that did not start
 	wrapper.InitStart = ""    // older nodes don't know it
 	l.options.Launched(*wrapper)
 
 	// If the target's start is already decided, there is nothing to record.
-	var noNonce saltpeter.Nonce // this wrapper does not ask for the grant
+	var noNonce model.Nonce // this wrapper does not ask for the grant
 	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, wrapper, noNonce)
 	if err != nil || decided {
 		return struct{}{}, err
@@ -377,9 +377,9 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 
 // Heartbeats records that the wrappers of the given targets are still alive. If one of these targets was assumed lost,
 // Heartbeats marks it as running again.
-func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
+func (l *Leader) Heartbeats(ctx context.Context, refs []model.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
-	var startedReports []saltpeter.Report
+	var startedReports []model.Report
 	for _, ref := range refs {
 		l.options.Scheduler.Contact(ref)
 
@@ -389,14 +389,14 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 		assumedLost := ok && target.Presumed && !target.Back // Back is set once the assumption has been corrected
 		wasRunning := target.Won && target.StartedMillis != 0
 		if assumedLost && wasRunning {
-			startedReports = append(startedReports, saltpeter.Report{
-				Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+			startedReports = append(startedReports, model.Report{
+				Ref: ref, Nonce: target.Nonce, Updates: []model.Update{{Kind: model.UpdateStarted}},
 			})
 		}
 	}
 
 	const bytesPerReport = 80
-	batches := commit.Split(startedReports, func(saltpeter.Report) int { return bytesPerReport })
+	batches := commit.Split(startedReports, func(model.Report) int { return bytesPerReport })
 	for _, batch := range batches {
 		if _, err := l.Report(ctx, batch); err != nil {
 			return struct{}{}, err
@@ -409,7 +409,7 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 //
 // It postpones some updates if disk space is low, or if a machine sends too many small chunks of output. The response's
 // Later field then tells the wrapper to send them again.
-func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (l *Leader) Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
 
@@ -454,7 +454,7 @@ func (l *Leader) propose(ctx context.Context, prio cluster.Priority, cmd fsm.Com
 
 // lookupRunAndJob returns a target's run and the job definition of that run. ok is false if either is no longer in the
 // replicated state.
-func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Run, job *saltpeter.Job, ok bool) {
+func lookupRunAndJob(view *fsm.View, ref model.TargetRef) (run *model.Run, job *model.Job, ok bool) {
 	run, ok = view.Run(ref.Run)
 	if ok {
 		job, ok = view.Definition(run.Digest)

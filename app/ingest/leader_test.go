@@ -8,17 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeScheduler counts the calls to Contact for each target.
-type fakeScheduler map[saltpeter.TargetRef]int
+type fakeScheduler map[model.TargetRef]int
 
-func (s fakeScheduler) Contact(ref saltpeter.TargetRef) { s[ref]++ }
-func (fakeScheduler) Doubts(saltpeter.TargetRef) bool   { return false }
+func (s fakeScheduler) Contact(ref model.TargetRef) { s[ref]++ }
+func (fakeScheduler) Doubts(model.TargetRef) bool   { return false }
 
 // newTestLeader returns a Leader that works without a cluster. diskShort reports whether disk space is low, and may be
 // nil.
@@ -35,7 +35,7 @@ func newTestLeader(t *testing.T, diskShort func() bool) (*apptest.Store, *Leader
 		Committer: committer,
 		Barrier:   func(context.Context) error { return nil },
 		Scheduler: fakeScheduler{},
-		Launched:  func(saltpeter.WrapperInfo) {},
+		Launched:  func(model.WrapperInfo) {},
 		DiskShort: diskShort,
 	})
 }
@@ -53,12 +53,12 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
 		t.Fatalf("lost_after = %s, want 3s", got)
 	}
-	spec := leader.buildCommandSpec(ref, saltpeter.Nonce{})
+	spec := leader.buildCommandSpec(ref, model.Nonce{})
 	if spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
 		t.Errorf("Heartbeat = %s, ExecWithin = %s, want 5s and 20s", spec.Heartbeat, spec.ExecWithin)
 	}
 	target, _ := store.View().Target(ref)
-	runs, err := leader.Hello(t.Context(), saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m"})
+	runs, err := leader.Hello(t.Context(), model.WrapperInfo{Launch: target.Launch, Machine: "m"})
 	if err != nil || len(runs) != 1 || runs[0].Heartbeat != 5*time.Second {
 		t.Errorf("runs = %+v, %v, want one with a 5s heartbeat", runs, err)
 	}
@@ -71,13 +71,13 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 	store, leader := newTestLeader(t, func() bool { return diskShort })
 	store.Activate(apptest.NewJob("j"))
 	ref := store.StartGrantedRun("j")
-	updates := []saltpeter.Update{
-		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")},
-		{Kind: saltpeter.UpdateRemark, Text: "said once"},
-		{Kind: saltpeter.UpdateResult, Seq: 2},
+	updates := []model.Update{
+		{Kind: model.UpdateOutput, Seq: 1, Data: []byte("x")},
+		{Kind: model.UpdateRemark, Text: "said once"},
+		{Kind: model.UpdateResult, Seq: 2},
 	}
-	reports := []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}
-	for _, want := range []saltpeter.ReportResponse{{Later: true, Next: 1}, {Next: 3, Done: true}} {
+	reports := []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: updates}}
+	for _, want := range []model.ReportResponse{{Later: true, Next: 1}, {Next: 3, Done: true}} {
 		got, err := leader.Report(t.Context(), reports)
 		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next ||
 			got[0].Done != want.Done {
@@ -98,10 +98,10 @@ func TestSpecOfFunctionFailsOnOlderWrappers(t *testing.T) {
 	store, leader := newTestLeader(t, nil)
 	job := apptest.NewJob("j")
 	job.Function = "state.apply"
-	job.Limits = saltpeter.Limits{"nofile": 64}
+	job.Limits = model.Limits{"nofile": 64}
 	store.Activate(job)
-	spec := leader.buildCommandSpec(store.StartGrantedRun("j"), saltpeter.Nonce{})
-	if spec.Function != job.Function || spec.Command != saltpeter.TooOldCommand || spec.Script != "" {
+	spec := leader.buildCommandSpec(store.StartGrantedRun("j"), model.Nonce{})
+	if spec.Function != job.Function || spec.Command != model.TooOldCommand || spec.Script != "" {
 		t.Errorf("spec = %+v, want the function, TooOldCommand and no script", spec)
 	}
 }
@@ -112,11 +112,11 @@ func TestSpecRefusesValueThatBecameAnOption(t *testing.T) {
 	job.Function = `state.apply "$STATE" test=True`
 	job.Parameters = map[string]string{"STATE": ".+"}
 	store.Activate(job)
-	request := saltpeter.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"STATE": "--it's"}}
+	request := model.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"STATE": "--it's"}}
 	store.MustApply(&fsm.StartRun{Request: request})
 	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 
-	spec := leader.buildCommandSpec(saltpeter.TargetRef{Run: 1}, saltpeter.Nonce{})
+	spec := leader.buildCommandSpec(model.TargetRef{Run: 1}, model.Nonce{})
 	output, err := exec.Command("/bin/sh", "-c", spec.Command).Output()
 
 	if spec.Function != "" || err == nil || !strings.Contains(string(output), `STATE="--it's" is not allowed`) {
@@ -134,18 +134,18 @@ func checkSlotsOfRetry(t *testing.T) {
 	status, _ := store.View().Job("j")
 	tick := time.Now().Unix() + 1
 	time.Sleep(time.Until(time.Unix(tick, 0)))
-	store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: tick}}})
+	store.MustApply(&fsm.ClaimRuns{Claims: []model.Claim{{Job: "j", Digest: status.Digest, Tick: tick}}})
 	ref := store.GrantFirstRun()
-	store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{
-		Ref: ref, Nonce: saltpeter.Nonce{1},
-		Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1}},
+	store.MustApply(&fsm.Report{Reports: []model.Report{{
+		Ref: ref, Nonce: model.Nonce{1},
+		Updates: []model.Update{{Kind: model.UpdateResult, Seq: 1, Code: 1}},
 	}}})
 	view := store.View()
 	first, _ := view.Run(1)
-	retry := &saltpeter.Run{Num: 2, Job: "j", Cause: saltpeter.CauseRetry, Parent: first.ID}
+	retry := &model.Run{Num: 2, Job: "j", Cause: model.CauseRetry, Parent: first.ID}
 
 	for machine, wantSame := range map[string]bool{"m": false, "silent": true} {
-		target := &saltpeter.Target{Machine: machine}
+		target := &model.Target{Machine: machine}
 		before, after := startSlot(view, first, target), startSlot(view, retry, target)
 		if before == "" || after == "" || (before == after) != wantSame {
 			t.Errorf("slots on %s = %q and %q, want them equal: %v", machine, before, after, wantSame)

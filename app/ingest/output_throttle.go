@@ -3,8 +3,8 @@ package ingest
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The state machine limits the bytes of output per machine and run (fsm.MaxStoredOutput), but a broken or hostile
@@ -30,14 +30,14 @@ const (
 
 // committableReportPart is the part of a wrapper's report that may be committed now.
 type committableReportPart struct {
-	updates   []saltpeter.Update
+	updates   []model.Update
 	cost      int  // number of chunks to charge to the rate limit after the commit
 	postponed bool // some updates were left out, and the wrapper must send them again
 }
 
 // throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
 // the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
-func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result committableReportPart) {
+func (l *Leader) throttleReport(view *fsm.View, report *model.Report) (result committableReportPart) {
 	target, targetExists := targetForWrapper(view, report.Ref, report.Nonce)
 	// Won means that some wrapper has permission to run the command, and Nonce identifies that wrapper.
 	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
@@ -58,8 +58,8 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 
 		// Apply the storage limit.
 		if targetExists && storedBytes+uint64(len(update.Data)) > maxStoredBytes {
-			update = saltpeter.Update{
-				Kind:     saltpeter.UpdateSkip,
+			update = model.Update{
+				Kind:     model.UpdateSkip,
 				Seq:      update.Seq,
 				AtMillis: update.AtMillis,
 				Skipped:  uint64(len(update.Data)),
@@ -86,7 +86,7 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 
 // outputRateLimitCost returns how many chunks to charge against the output rate limit for an update from a wrapper.
 // nextSeq is the sequence number that the update should have if it arrived in order.
-func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
+func outputRateLimitCost(update *model.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
 	}
@@ -100,7 +100,7 @@ func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 }
 
 // maxStoredOutputBytes returns the storage limit for one machine's output, or 0 if the run or its job is unknown.
-func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
+func maxStoredOutputBytes(view *fsm.View, ref model.TargetRef) uint64 {
 	if _, job, ok := lookupRunAndJob(view, ref); ok {
 		return fsm.MaxStoredOutput(job)
 	}
@@ -110,7 +110,7 @@ func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 // keepUpdatesBeforeOutput selects the updates that can be committed while the disk has no room for output. It cuts the
 // list off at the first update that carries output, except that it keeps all updates without a sequence number.
 // postponed reports whether it found any output.
-func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, postponed bool) {
+func keepUpdatesBeforeOutput(updates []model.Update) (kept []model.Update, postponed bool) {
 	for i := range updates {
 		if len(updates[i].Data) > 0 {
 			postponed = true

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -23,15 +23,15 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 		ref := store.StartGrantedRun("j")
 		send := func() (next uint64, later bool) {
 			target, _ := store.View().Target(ref)
-			var updates []saltpeter.Update
+			var updates []model.Update
 			for i := range uint64(64) {
-				updates = append(updates, saltpeter.Update{
-					Kind: saltpeter.UpdateOutput, Seq: target.NextSeq + i, Data: []byte("x"),
+				updates = append(updates, model.Update{
+					Kind: model.UpdateOutput, Seq: target.NextSeq + i, Data: []byte("x"),
 				})
 			}
-			updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "told once"})
-			got, err := leader.Report(t.Context(), []saltpeter.Report{
-				{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates},
+			updates = append(updates, model.Update{Kind: model.UpdateRemark, Text: "told once"})
+			got, err := leader.Report(t.Context(), []model.Report{
+				{Ref: ref, Nonce: model.Nonce{1}, Updates: updates},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -66,9 +66,9 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 		ref := store.StartGrantedRun("j")
 		seq := uint64(1)
 		sendOutput := func(data []byte) {
-			updates := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}
-			got, err := leader.Report(t.Context(), []saltpeter.Report{
-				{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates},
+			updates := []model.Update{{Kind: model.UpdateOutput, Seq: seq, Data: data}}
+			got, err := leader.Report(t.Context(), []model.Report{
+				{Ref: ref, Nonce: model.Nonce{1}, Updates: updates},
 			})
 			seq++
 			if err != nil || got[0].Later || got[0].Next != seq {
@@ -91,10 +91,10 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 	job := apptest.NewJob("j")
 	job.OutputLimit = 100
 	store.Activate(job)
-	report := saltpeter.Report{Ref: store.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)},
-		{Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
-		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
+	report := model.Report{Ref: store.StartGrantedRun("j"), Nonce: model.Nonce{1}, Updates: []model.Update{
+		{Kind: model.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)},
+		{Kind: model.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
+		{Kind: model.UpdateOutput, Seq: 3, Data: []byte("c")}}}
 	for i, update := range leader.throttleReport(store.View(), &report).updates {
 		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) ||
 			update.Seq != report.Updates[i].Seq {
@@ -102,7 +102,7 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 				i, len(update.Data), update.Skipped)
 		}
 	}
-	if got, err := leader.Report(t.Context(), []saltpeter.Report{report}); err != nil || got[0].Next != 4 {
+	if got, err := leader.Report(t.Context(), []model.Report{report}); err != nil || got[0].Next != 4 {
 		t.Fatalf("Report = %+v, %v, want Next 4", got, err)
 	}
 	if got, _ := store.View().Target(report.Ref); got.Stored != 251 || got.LeftOut != 60_000 {
@@ -113,8 +113,8 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 // nopScheduler is a Scheduler that does nothing.
 type nopScheduler struct{}
 
-func (nopScheduler) Contact(saltpeter.TargetRef)     {}
-func (nopScheduler) Doubts(saltpeter.TargetRef) bool { return false }
+func (nopScheduler) Contact(model.TargetRef)     {}
+func (nopScheduler) Doubts(model.TargetRef) bool { return false }
 
 // Requests that change nothing share at most ten barriers per second, and get no log entries of their own.
 func TestNoOpRequestsShareBarriers(t *testing.T) {
@@ -130,28 +130,28 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 		leader.options.Scheduler = nopScheduler{}
 		leader.sharedBarrier = SharedBarrier(func(context.Context) error { barriers.Add(1); return nil })
 		target, _ := store.View().Target(ref)
-		info := saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m", BootID: "b"}
+		info := model.WrapperInfo{Launch: target.Launch, Machine: "m", BootID: "b"}
 		start := time.Now()
 		for range 20 {
 			var wg sync.WaitGroup
 			for range 50 {
 				wg.Go(func() {
-					req := saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}
+					req := model.GrantRequest{Sight: info, Ref: ref, Nonce: model.Nonce{2}, Ask: 1}
 					resp, err := leader.Start(t.Context(), req)
 					if err != nil || resp.Granted || resp.Refusal == "" {
 						t.Errorf("Start by a second wrapper = %+v, %v, want a refusal", resp, err)
 					}
-					req = saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}
+					req = model.GrantRequest{Sight: info, Ref: ref, Nonce: model.Nonce{1}, Ask: 2}
 					resp, err = leader.Start(t.Context(), req)
 					if err != nil || !resp.Granted || resp.Spec == nil {
 						t.Errorf("repeated Start by the winner = %+v, %v, want a grant with a spec", resp, err)
 					}
-					_, err = leader.RefuseLock(t.Context(), saltpeter.LockRefusal{Sight: info, Ref: ref})
+					_, err = leader.RefuseLock(t.Context(), model.LockRefusal{Sight: info, Ref: ref})
 					if err != nil {
 						t.Errorf("RefuseLock after the grant = %v, want nil", err)
 					}
 					resumed, err := leader.Resume(t.Context(),
-						saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}})
+						model.ResumeRequest{Ref: ref, Nonce: model.Nonce{3}})
 					if err != nil || resumed.Winner {
 						t.Errorf("Resume by another wrapper = %+v, %v, want it not to be the winner", resumed, err)
 					}

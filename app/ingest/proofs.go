@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
@@ -13,7 +13,7 @@ import (
 // ProofVerifier checks that a wrapper runs on the machine that it claims to run on. The cluster's settings decide which
 // kind of proof is required, so a wrapper can't choose a weaker one.
 type ProofVerifier struct {
-	settings func() *saltpeter.Settings
+	settings func() *model.Settings
 	barrier  func(context.Context) error // blocks until this node has caught up with the leader
 
 	fileKeys, saltKeys wsgateway.IdentityVerifier
@@ -22,7 +22,7 @@ type ProofVerifier struct {
 // NewProofVerifier returns a ProofVerifier. The barrier function must block until this node has caught up with the
 // leader. Simulated machines are verified with fileKeys, and Salt minions with saltKeys.
 func NewProofVerifier(
-	settings func() *saltpeter.Settings, barrier func(context.Context) error,
+	settings func() *model.Settings, barrier func(context.Context) error,
 	fileKeys, saltKeys wsgateway.IdentityVerifier,
 ) *ProofVerifier {
 	return &ProofVerifier{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
@@ -51,9 +51,9 @@ func (p *ProofVerifier) Verify(
 func (p *ProofVerifier) activeVerifier() wsgateway.IdentityVerifier {
 	settings := p.settings()
 	switch {
-	case settings.WrapperIdentity == saltpeter.IdentityToken:
+	case settings.WrapperIdentity == model.IdentityToken:
 		return wsgateway.TrustAllVerifier{}
-	case settings.Launcher == saltpeter.LauncherLocal:
+	case settings.Launcher == model.LauncherLocal:
 		return p.fileKeys
 	}
 	return p.saltKeys

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
@@ -20,8 +20,8 @@ func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.IdentityPr
 	return nil
 }
 
-func newTestProofs(settings *saltpeter.Settings, barrier func(context.Context) error) *ProofVerifier {
-	return NewProofVerifier(func() *saltpeter.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey),
+func newTestProofs(settings *model.Settings, barrier func(context.Context) error) *ProofVerifier {
+	return NewProofVerifier(func() *model.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey),
 		fakeIdentity(wire.ProofSaltKey))
 }
 
@@ -34,7 +34,7 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 		{"salt", "token", ""},
 		{"local", "token", ""},
 	} {
-		settings := saltpeter.Settings{Launcher: tc.launcher, WrapperIdentity: tc.identity}
+		settings := model.Settings{Launcher: tc.launcher, WrapperIdentity: tc.identity}
 		for _, offered := range []*wire.IdentityProof{
 			nil, {Kind: wire.ProofFileKey}, {Kind: wire.ProofSaltKey}, {Kind: "token"},
 		} {
@@ -46,7 +46,7 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 			}
 		}
 	}
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	if newTestProofs(&settings, nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
 		t.Error("the default verifier is not the Salt key verifier")
 	}
@@ -54,7 +54,7 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 
 // A node must not reject a proof based on settings that may predate the launch.
 func TestProofsRejectsOnlyAfterBarrier(t *testing.T) {
-	settings := saltpeter.Settings{Launcher: "local", WrapperIdentity: "salt-key"}
+	settings := model.Settings{Launcher: "local", WrapperIdentity: "salt-key"}
 	proof := &wire.IdentityProof{Kind: wire.ProofSaltKey}
 	barrierErr := errors.New("cut off")
 	failingBarrier := func(context.Context) error { return barrierErr }

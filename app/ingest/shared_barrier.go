@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // minBarrierInterval is the shortest time between two Raft barriers that [SharedBarrier] starts.

@@ -8,27 +8,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/fields"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // launchTick activates job, launches one of its ticks on machine "m", and returns the request of that machine's
 // wrapper. It must run in a synctest bubble.
-func launchTick(store *apptest.Store, job *saltpeter.Job) saltpeter.GrantRequest {
+func launchTick(store *apptest.Store, job *model.Job) model.GrantRequest {
 	store.MustApply(&fsm.InitCluster{ClusterID: "c"})
 	store.Activate(job)
 	time.Sleep(time.Minute)
 	status, _ := store.View().Job(job.Name)
-	claim := saltpeter.Claim{Job: job.Name, Digest: status.Digest, Tick: time.Now().Unix()}
-	store.MustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+	claim := model.Claim{Job: job.Name, Digest: status.Digest, Tick: time.Now().Unix()}
+	store.MustApply(&fsm.ClaimRuns{Claims: []model.Claim{claim}})
 	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 	launch := store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
-	return saltpeter.GrantRequest{
-		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b", InitStart: "1"},
-		Ref:   saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,
+	return model.GrantRequest{
+		Sight: model.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b", InitStart: "1"},
+		Ref:   model.TargetRef{Run: 1}, Nonce: model.Nonce{1}, Ask: 1,
 	}
 }
 
@@ -41,8 +41,8 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 		job.User = "ann"
 		job.Cwd = "/cwd"
 		job.Env = map[string]string{"A": "a"}
-		job.Secrets = map[string]saltpeter.Secret{"B": {File: "/b"}}
-		job.Limits = saltpeter.Limits{"nofile": 64}
+		job.Secrets = map[string]model.Secret{"B": {File: "/b"}}
+		job.Limits = model.Limits{"nofile": 64}
 		job.Timeout = time.Hour
 		job.SoftTimeout = time.Minute
 		job.KillGrace = time.Second
@@ -53,13 +53,13 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 		job.AllowOverlap = true
 		request := launchTick(store, job)
 		run, _ := store.View().Run(1)
-		wantRun := saltpeter.LaunchedRun{
-			Ref: request.Ref, Run: run.ID, Job: "j", Lockfile: "/lock", AllowOverlap: true, State: saltpeter.Launched,
+		wantRun := model.LaunchedRun{
+			Ref: request.Ref, Run: run.ID, Job: "j", Lockfile: "/lock", AllowOverlap: true, State: model.Launched,
 			Heartbeat: 5 * time.Second, StartWindow: store.View().Settings().StartWindow + maxQueueTime,
 		}
 		fields.AssertSet(t, wantRun, "After") // see TestSplayDelaysGrant
-		wantSpec := &saltpeter.CommandSpec{
-			Ref: request.Ref, Run: run.ID, Job: "j", Machine: "m", Command: saltpeter.TooOldCommand, Script: "command",
+		wantSpec := &model.CommandSpec{
+			Ref: request.Ref, Run: run.ID, Job: "j", Machine: "m", Command: model.TooOldCommand, Script: "command",
 			User: "ann", Cwd: "/cwd", Env: job.Env, Secrets: job.Secrets, Limits: job.Limits,
 			Timeout: time.Hour, SoftTimeout: time.Minute, KillGrace: time.Second, OutputLimit: 1 << 20,
 			WaitForChildren: true, LogDir: "/log", LogLevel: "debug",
@@ -75,7 +75,7 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 		store.MustApply(&fsm.Kill{Run: 1})
 		repeated, _ := leader.Start(t.Context(), request)
 		resumed, resumeErr := leader.Resume(t.Context(),
-			saltpeter.ResumeRequest{Ref: request.Ref, Nonce: request.Nonce})
+			model.ResumeRequest{Ref: request.Ref, Nonce: request.Nonce})
 
 		if helloErr != nil || len(runs) != 1 || runs[0] != wantRun {
 			t.Errorf("Hello = %+v, %v, want %+v", runs, helloErr, wantRun)
@@ -86,8 +86,8 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 		if !repeated.Kill {
 			t.Errorf("Start after a kill = %+v, want the kill", repeated)
 		}
-		wantResumed := saltpeter.ResumeResponse{
-			State: saltpeter.Granted, Winner: true, Next: 1, Spec: wantSpec, Kill: true, Machine: "m",
+		wantResumed := model.ResumeResponse{
+			State: model.Granted, Winner: true, Next: 1, Spec: wantSpec, Kill: true, Machine: "m",
 		}
 		fields.AssertSet(t, wantResumed, "Unknown", "Done")
 		if resumeErr != nil || !reflect.DeepEqual(resumed, wantResumed) {
@@ -98,17 +98,17 @@ func TestWrapperGetsEveryKeyOfItsJob(t *testing.T) {
 
 // An older wrapper must not run a job whose keys it doesn't know, and False must not count as a success.
 func TestSpecFailsWhereItMust(t *testing.T) {
-	reboot := &saltpeter.Reboot{Command: "reboot", Timeout: time.Minute}
+	reboot := &model.Reboot{Command: "reboot", Timeout: time.Minute}
 	tests := []struct {
 		name                       string
-		change                     func(*saltpeter.Job)
+		change                     func(*model.Job)
 		failsOnOlder, failsOnFalse bool
 	}{
-		{"command", func(*saltpeter.Job) {}, false, false},
-		{"secrets", func(j *saltpeter.Job) { j.Secrets = map[string]saltpeter.Secret{"A": {File: "/a"}} }, true, false},
-		{"limits", func(j *saltpeter.Job) { j.Limits = saltpeter.Limits{"nofile": 64} }, true, false},
-		{"function", func(j *saltpeter.Job) { j.Function = "test.ping" }, true, true},
-		{"function and reboot", func(j *saltpeter.Job) { j.Function, j.Reboot = "test.ping", reboot }, true, true},
+		{"command", func(*model.Job) {}, false, false},
+		{"secrets", func(j *model.Job) { j.Secrets = map[string]model.Secret{"A": {File: "/a"}} }, true, false},
+		{"limits", func(j *model.Job) { j.Limits = model.Limits{"nofile": 64} }, true, false},
+		{"function", func(j *model.Job) { j.Function = "test.ping" }, true, true},
+		{"function and reboot", func(j *model.Job) { j.Function, j.Reboot = "test.ping", reboot }, true, true},
 	}
 
 	for _, test := range tests {
@@ -123,7 +123,7 @@ func TestSpecFailsWhereItMust(t *testing.T) {
 				if err != nil || !grant.Granted {
 					t.Fatalf("Start = %+v, %v, want a grant", grant, err)
 				}
-				failsOnOlder := grant.Spec.Command == saltpeter.TooOldCommand
+				failsOnOlder := grant.Spec.Command == model.TooOldCommand
 				if failsOnOlder != test.failsOnOlder || grant.Spec.FailsOnFalse != test.failsOnFalse {
 					t.Errorf("spec = %+v, want %+v", grant.Spec, test)
 				}
@@ -138,10 +138,10 @@ func TestSpecHasParametersOfRun(t *testing.T) {
 	job.Env = map[string]string{"A": "default", "B": "default"}
 	job.Parameters = map[string]string{"B": ".+"}
 	store.Activate(job)
-	request := saltpeter.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"B": "given"}}
+	request := model.StartRequest{Job: "j", Key: "k", Parameters: map[string]string{"B": "given"}}
 	store.MustApply(&fsm.StartRun{Request: request})
 
-	spec := leader.buildCommandSpec(store.GrantFirstRun(), saltpeter.Nonce{1})
+	spec := leader.buildCommandSpec(store.GrantFirstRun(), model.Nonce{1})
 
 	if want := (map[string]string{"A": "default", "B": "given"}); !reflect.DeepEqual(spec.Env, want) {
 		t.Errorf("Env = %v, want %v", spec.Env, want)
@@ -156,16 +156,16 @@ func TestSpecOfRebootStep(t *testing.T) {
 		job.Function = "pkg.upgrade"
 		job.Timeout = time.Hour
 		job.SoftTimeout = time.Hour
-		job.Reboot = &saltpeter.Reboot{If: "needed", Command: "reboot", Timeout: time.Minute}
+		job.Reboot = &model.Reboot{If: "needed", Command: "reboot", Timeout: time.Minute}
 		request := launchTick(store, job)
 		if _, err := leader.Start(t.Context(), request); err != nil {
 			t.Fatal(err)
 		}
-		store.MustApply(&fsm.Report{Reports: []saltpeter.Report{{
+		store.MustApply(&fsm.Report{Reports: []model.Report{{
 			Ref: request.Ref, Nonce: request.Nonce,
-			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: 1}},
+			Updates: []model.Update{{Kind: model.UpdateStarted}, {Kind: model.UpdateResult, Seq: 1}},
 		}}})
-		request.Nonce = saltpeter.Nonce{2}
+		request.Nonce = model.Nonce{2}
 
 		grant, err := leader.Start(t.Context(), request)
 
@@ -183,7 +183,7 @@ func TestSpecOfRebootStep(t *testing.T) {
 
 func TestSpecOfPipeFailsWithItsFirstProgram(t *testing.T) {
 	testenv.RequireProgram(t, "bash")
-	for name, limits := range map[string]saltpeter.Limits{"plain": nil, "with limits": {"nofile": 64}} {
+	for name, limits := range map[string]model.Limits{"plain": nil, "with limits": {"nofile": 64}} {
 		t.Run(name, func(t *testing.T) {
 			var line string
 			synctest.Test(t, func(t *testing.T) {

@@ -3,7 +3,7 @@ package ingest
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A job's splay spreads its start over time: each machine waits for a delay of its own before it runs the command.
@@ -16,9 +16,9 @@ const maxOldWrapperDelay = 14 * time.Minute
 
 // remainingSplayDelay returns how much of a target's splay is left. The splay is a start delay that differs from
 // machine to machine. A result of zero or less means that the target may start now.
-func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
+func (l *Leader) remainingSplayDelay(target *model.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
-	if !ok || target.State != saltpeter.Launched {
+	if !ok || target.State != model.Launched {
 		return 0
 	}
 	waitedBeforeLaunch := run.Splay != nil
@@ -37,7 +37,7 @@ func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 
 // remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result is
 // negative if the delay is over.
-func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
+func (l *Leader) remainingDelaySinceLaunch(target *model.Target, delay time.Duration) time.Duration {
 	nowMillis := l.options.Committer.WrapperEnvelope().Millis
 	elapsedMillis := max(nowMillis-target.LaunchedMillis, 0) // the clock may have been set back
 	return delay - time.Duration(elapsedMillis)*time.Millisecond

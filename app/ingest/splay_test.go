@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Hello returns the machine's splay delay. An older wrapper that requests a grant immediately is delayed, but never for
@@ -19,9 +19,9 @@ func TestSplayDelaysGrant(t *testing.T) {
 			job := apptest.NewJob("j")
 			job.Splay = splay
 			store.Activate(job)
-			store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+			store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: "k"}})
 			store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-			info := saltpeter.WrapperInfo{
+			info := model.WrapperInfo{
 				Launch: store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch.ID, Machine: "m",
 			}
 			time.Sleep(time.Second)
@@ -31,8 +31,8 @@ func TestSplayDelaysGrant(t *testing.T) {
 				runs[0].StartWindow != runs[0].After+time.Minute+maxQueueTime {
 				t.Fatalf("runs = %+v, %v, want a delay of %s and a start window after it", runs, err, want)
 			}
-			req := saltpeter.GrantRequest{
-				Sight: info, Ref: saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,
+			req := model.GrantRequest{
+				Sight: info, Ref: model.TargetRef{Run: 1}, Nonce: model.Nonce{1}, Ask: 1,
 			}
 			early, err := leader.Start(t.Context(), req)
 			if err != nil || early.Granted || early.After <= 0 || early.After > min(runs[0].After, maxOldWrapperDelay) {

@@ -5,16 +5,16 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Init makes this node the first member of a new cluster. If force is true, it does so even if a node named by --join
 // may already belong to a cluster.
-func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error) {
+func (o *ClusterAdmin) Init(ctx context.Context, by model.Actor, force bool) (api.ClusterBegun, error) {
 	id, err := o.Membership.Init(ctx, force)
 	if err != nil {
 		return api.ClusterBegun{}, err
@@ -31,14 +31,14 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 
 // Moved forces the cluster to accept this node's new address. The user must have confirmed that the node has really
 // moved, and that no other node is using a copy of its data directory.
-func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
+func (o *ClusterAdmin) Moved(ctx context.Context, by model.Actor) (api.Member, error) {
 	if state := o.Membership.Standing; state != Clustered {
-		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
+		return api.Member{}, model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster of several nodes")
 	}
 	// Insist asks the voters to approve the new address again, and now accepts a simple majority.
 	if refusal := o.Membership.node.Insist(ctx); refusal != "" {
-		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", refusal)
+		return api.Member{}, model.Errorf(model.CodeConflict, "%s", refusal)
 	}
 
 	addr, err := o.Membership.AdvertiseAddr()
@@ -47,11 +47,11 @@ func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Membe
 }
 
 // Remove asks the leader to remove a member, specified by name or ID.
-func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
+func (o *ClusterAdmin) Remove(ctx context.Context, by model.Actor, node string, force bool) (api.Removed, error) {
 	resp, retried, err := peer.AskLeaderWithRetry[AdminResponse](ctx, o.Peers, peer.RemoveMember,
 		AdminRequest{By: by, Node: node, Force: force})
 	// If a retry finds no such member, assume that the earlier attempt removed it.
-	if retried && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if retried && model.CodeOf(err) == model.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
 	remainingVoters := resp.Left
@@ -59,17 +59,17 @@ func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node stri
 }
 
 // Leave removes this node from the cluster.
-func (o *ClusterAdmin) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
+func (o *ClusterAdmin) Leave(ctx context.Context, by model.Actor, force bool) (api.Removed, error) {
 	state := o.Membership.Standing
 	if state == Waiting || state == Removed { // a waiting node has not been admitted yet
-		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster")
+		return api.Removed{}, model.Errorf(model.CodeConflict, "this node is not a member of a cluster")
 	}
 	return o.Remove(ctx, by, o.Roster.ID, force)
 }
 
 // Transfer asks the leader to transfer leadership to the given node, and waits until the new leader is known. If node
 // is empty, any voter may take over.
-func (o *ClusterAdmin) Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error) {
+func (o *ClusterAdmin) Transfer(ctx context.Context, by model.Actor, node string) (api.Transferred, error) {
 	start := time.Now()
 	oldLeaderID := o.Membership.node.Status().LeaderID
 	if oldLeaderID == "" {

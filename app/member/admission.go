@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Leader is the subset of cluster.Node that an [Admitter] uses while this node is the leader.
@@ -64,7 +64,7 @@ func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (r
 // AdminRequest is a user's request to the leader to remove a member or to transfer leadership.
 type AdminRequest struct {
 	_     struct{} `cbor:",toarray"`
-	By    saltpeter.Actor
+	By    model.Actor
 	Node  string // name or ID; may be empty for a transfer
 	Force bool
 }
@@ -130,7 +130,7 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 			return AdminResponse{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
 		}
 		if !successor.Voter {
-			return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
+			return AdminResponse{}, model.Errorf(model.CodeConflict, "%s has no vote yet", req.Node)
 		}
 	}
 
@@ -141,7 +141,7 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 			reason = "does not answer"
 		}
 		name := a.Roster.NameOf(successor.ID)
-		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", name, reason).
+		return AdminResponse{}, model.Errorf(model.CodeConflict, "%s %s", name, reason).
 			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
@@ -207,20 +207,20 @@ func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 		return found[0], nil
 	}
 	if len(found) > 1 {
-		return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "several members are named %s", nameOrID).
+		return cluster.Member{}, model.Errorf(model.CodeConflict, "several members are named %s", nameOrID).
 			WithHint("give the ID instead: spctl cluster members -o json")
 	}
-	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).
+	return cluster.Member{}, model.Errorf(model.CodeNotFound, "there is no member %q", nameOrID).
 		WithHint("members: %s", strings.Join(names, ", "))
 }
 
 // toUserError converts a rejection from package cluster into an error for users. It returns other errors unchanged.
 func toUserError(err error) error {
 	if rejected, ok := errors.AsType[*cluster.RefusedError](err); ok {
-		return &saltpeter.Error{Code: saltpeter.CodeConflict, Message: rejected.Reason, Hint: rejected.Hint}
+		return &model.Error{Code: model.CodeConflict, Message: rejected.Reason, Hint: rejected.Hint}
 	}
 	if errors.Is(err, cluster.ErrNoSuccessor) {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take over leadership").
+		return model.Errorf(model.CodeConflict, "no follower can take over leadership").
 			WithHint("see: spctl cluster status")
 	}
 	return err

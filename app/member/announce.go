@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 const (
@@ -83,7 +83,7 @@ func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
 	callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 
-	by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
+	by := model.Actor{Name: self.Name, Origin: "node " + self.Name}
 	_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 	if err != nil && ctx.Err() == nil {
 		a.Log.Debug("failed to update this node's record, will retry", "err", err)

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestProblemOutlastsOnlyShortGaps(t *testing.T) {
-	alert := saltpeter.Alert{Kind: saltpeter.AlertDisk, Name: "n1"}
+	alert := model.Alert{Kind: model.AlertDisk, Name: "n1"}
 	broken := api.Health{Checks: []api.Check{{Level: api.LevelFail, Alert: &alert}, {Level: api.LevelWarn}}}
 	var admin ClusterAdmin
 	observe := func(second int64, result api.Health) int64 {
@@ -41,7 +41,7 @@ func TestMissingReserveIsTimedForEachNode(t *testing.T) {
 	}
 
 	alerts := health.AlertsOf(result.Checks)
-	i := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool { return a.Kind == saltpeter.AlertQuorum })
+	i := slices.IndexFunc(alerts, func(a model.Alert) bool { return a.Kind == model.AlertQuorum })
 	var got []int64
 	for _, cause := range health.CausesOf(alerts[i]) {
 		got = append(got, admin.ProblemSince(cause).Unix())

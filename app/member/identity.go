@@ -10,9 +10,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -145,7 +145,7 @@ func readIdentity(dir string) (id nodeIdentity, exists bool, err error) {
 	if isAbsent && !cluster.HasLog(raftDirOf(dir)) {
 		return id, false, nil
 	}
-	return id, false, saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+	return id, false, model.Errorf(model.CodeConflict, "%w", err).
 		WithHint("put the file back; or move %s aside, and replace this node or restore a backup", dir)
 }
 

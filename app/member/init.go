@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -18,7 +18,7 @@ import (
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	state := m.Standing // as of this node's startup
 	if state == Removed {
-		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("%s", m.removalReason())
+		return "", model.Errorf(model.CodeConflict, "%w", ErrRemoved).WithHint("%s", m.removalReason())
 	}
 	// The node already has a cluster, from an earlier Init, a join or a static configuration. Init then changes
 	// nothing, and succeeds as long as the node is the only member.
@@ -71,11 +71,11 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	const forceHint = "to run two separate clusters that both start the jobs: spctl cluster init --force"
 	switch {
 	case len(clustered) > 0:
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is a cluster at the join addresses already: %s",
+		return model.Errorf(model.CodeConflict, "there is a cluster at the join addresses already: %s",
 			strings.Join(clustered, "; ")).
 			WithHint("this node joins it by itself once it has a leader; %s", forceHint)
 	case len(unreachable) > 0:
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there may be a cluster at the join addresses already: %s",
+		return model.Errorf(model.CodeConflict, "there may be a cluster at the join addresses already: %s",
 			strings.Join(unreachable, "; ")).
 			WithHint("start all nodes first; if none of these is or will be part of another cluster: " +
 				"spctl cluster init --force")
@@ -94,7 +94,7 @@ func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (
 			// A concurrent call has just founded the cluster. Its ID wins.
 			savedID = id.ClusterID
 		case id.ClusterID != "" && id.ClusterID != clusterID:
-			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s",
+			return model.Errorf(model.CodeConflict, "this node has just become a member of cluster %s",
 				id.ClusterID)
 		}
 		id.ClusterID = savedID
@@ -112,7 +112,7 @@ func (m *Membership) checkIsSoleMember() error {
 	if len(members) == 1 && members[0].Self {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "this node is a member of cluster %s already",
+	return model.Errorf(model.CodeConflict, "this node is a member of cluster %s already",
 		m.identity().ClusterID).
 		WithHint("start a new node with --join to add it; see: spctl cluster members")
 }

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -63,7 +63,7 @@ func (m *Membership) restartAsMember(clusterID string) error {
 	const isFounder = false
 	_, err := m.saveClusterIDAndRestart(clusterID, isFounder)
 	// A conflict means that the node has just entered another cluster, and is already restarting.
-	if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
+	if model.CodeOf(err) == model.CodeConflict {
 		m.opts.Log.Warn("admitted, but this node has already joined another cluster", "err", err)
 		return nil
 	}

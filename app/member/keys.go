@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // KeyPath returns the path of a node's key file.
@@ -28,10 +28,10 @@ func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 
 	keyring, err := load(path)
 	if errors.Is(err, keys.ErrKeyFile) {
-		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "read the cluster's key: %w", err).WithHint("%s", remedy)
+		return nil, model.Errorf(model.CodeConfig, "read the cluster's key: %w", err).WithHint("%s", remedy)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "the cluster's key is not at %s: %w", path, err).
+		return nil, model.Errorf(model.CodeConfig, "the cluster's key is not at %s: %w", path, err).
 			WithHint("copy the key file of a node of the cluster there (mode 0600), or name it with --key-file\n"+
 				"for a new cluster make one: (umask 077; spctl keygen > %s)", path)
 	}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Raft relies on a node to remember every log entry that it has acknowledged. A node that has forgotten entries must
@@ -52,7 +52,7 @@ func (m *Membership) checkMayReturn() error {
 	case objection.Recovered:
 		return cmp.Or(m.recordRemoval(objection), ErrRestart)
 	case originalAddr != "":
-		return saltpeter.Errorf(saltpeter.CodeConflict,
+		return model.Errorf(model.CodeConflict,
 			"%s is an older copy of the data directory of the node that runs at %s: %s",
 			m.opts.Node.DataDir, originalAddr, reason).
 			WithHint("to add this node to the cluster, empty the directory and start with --join")
@@ -80,5 +80,5 @@ func (m *Membership) newDataLossError(format string, args ...any) error {
 		hint = fmt.Sprintf("on another node: %s; then empty this data directory, except a key, and start with --join\n"+
 			"only if there is no other node, %s", plain.SpctlCommand("cluster remove", m.opts.Node.Name), hint)
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).WithHint("%s", hint)
+	return model.Errorf(model.CodeConflict, format, args...).WithHint("%s", hint)
 }

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/health"
@@ -19,7 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/cluster/gossip"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
 )
 
 // ClusterAdmin serves the cluster API on any node: status, health, and operations such as removing a member. All fields
@@ -35,7 +35,7 @@ type ClusterAdmin struct {
 	// SaltProblem returns why no Salt master can start commands, or "" if one can. It may be nil.
 	SaltProblem func() string
 	// Retention returns warnings if run history is being deleted earlier than configured. It may be nil.
-	Retention func() []saltpeter.Alert
+	Retention func() []model.Alert
 	// OwnBacklog returns the work that waits on this node. It may be nil.
 	OwnBacklog func() backlog.ByJob
 	Wall       func() time.Time
@@ -312,9 +312,9 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 	const secondsPerDay = 24 * 3600
 	since := now.Unix() - secondsPerDay
 	const fromFirstJob, noMinCount = "", 0
-	view.Jobs(fromFirstJob, func(job saltpeter.JobStatus) bool {
+	view.Jobs(fromFirstJob, func(job model.JobStatus) bool {
 		for _, skip := range view.LastSkips(job.Job.Name, since, noMinCount) {
-			if skip.Reason == saltpeter.SkipMissed && skip.Last >= since {
+			if skip.Reason == model.SkipMissed && skip.Last >= since {
 				out.Missed += skip.Count
 			}
 		}

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMaintenanceSuspendsBlockedMachine(t *testing.T) {
@@ -30,8 +30,8 @@ func TestMaintenanceSuspendsBlockedMachine(t *testing.T) {
 			for i := range test.machines {
 				machine := "m" + strconv.Itoa(i)
 				store.MustApply(&fsm.SetUnreachedGateways{Machine: machine, URLs: []string{url}})
-				store.MustApply(&fsm.SetWindow{Window: saltpeter.Window{
-					Scope: saltpeter.ScopeMachine, Name: machine, UntilMillis: start.Add(time.Hour).UnixMilli(),
+				store.MustApply(&fsm.SetWindow{Window: model.Window{
+					Scope: model.ScopeMachine, Name: machine, UntilMillis: start.Add(time.Hour).UnixMilli(),
 				}})
 			}
 			admin := &ClusterAdmin{

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A cluster that has lost its majority for good can't elect a leader. To recover, a user stops one surviving node and
@@ -27,7 +27,7 @@ type RecoveryPreview struct {
 }
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
-// for users are of type *saltpeter.Error.
+// for users are of type *model.Error.
 func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
@@ -143,13 +143,13 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	case err != nil:
 		return id, "", err
 	case !exists:
-		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).
+		return id, "", model.Errorf(model.CodeNotFound, "%s is not a node's data directory", n.DataDir).
 			WithHint("name it with --data-dir")
 	case id.state() == Removed && !id.LeftBehind:
-		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
+		return id, "", model.Errorf(model.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
 			WithHint("recover a node that was not removed from the cluster")
 	case id.state() == Waiting:
-		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
+		return id, "", model.Errorf(model.CodeConflict,
 			"this node is not a member of a cluster: there is nothing to recover")
 	}
 	return id, raftDirOf(n.DataDir), nil
@@ -158,10 +158,10 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 func explainRecoveryError(n config.Node, err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrNothingToRecover):
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).
+		return model.Errorf(model.CodeNotFound, "%w", err).
 			WithHint("recover a node that still has its data directory")
 	case errors.Is(err, cluster.ErrStore):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+		return model.Errorf(model.CodeConflict, "%w", err).
 			WithHint("the node must be stopped, and its data directory %s readable", n.DataDir)
 	}
 	return err

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/internal/backlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/backlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Every page says whether the cluster can lose a node, and can't wait for the other nodes' answers. So each node asks
@@ -70,7 +70,7 @@ type checkResult struct {
 }
 
 type alertKey struct {
-	kind saltpeter.AlertKind
+	kind model.AlertKind
 	name string
 }
 
@@ -108,6 +108,6 @@ func (o *ClusterAdmin) lastCheck() checkResult {
 func (o *ClusterAdmin) FailedChecks() []api.Check { return o.lastCheck().failed }
 
 // ProblemSince returns since when this node has seen the cause of an alert, or the zero time if it doesn't see it.
-func (o *ClusterAdmin) ProblemSince(alert saltpeter.Alert) time.Time {
+func (o *ClusterAdmin) ProblemSince(alert model.Alert) time.Time {
 	return o.lastCheck().seen[alertKey{alert.Kind, alert.Name}].first
 }

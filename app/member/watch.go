@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // leaderContactTimeout is how long a member waits to hear from a leader. After that, it asks the other nodes whether it

@@ -6,8 +6,8 @@ import (
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Job output is stored in files called segments. Deleting old output leaves unused space in them, which is reclaimed in

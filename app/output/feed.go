@@ -6,9 +6,9 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -32,7 +32,7 @@ func (f Feed) Bounds() (first, next uint64) {
 }
 
 // Events calls yield for each event in order, starting at sequence number firstSeq, until yield returns false.
-func (f Feed) Events(firstSeq uint64, yield func(saltpeter.Event) bool) error {
+func (f Feed) Events(firstSeq uint64, yield func(model.Event) bool) error {
 	return f.Records(firstSeq, func(r sinks.Record) bool { return yield(r.Event) })
 }
 

@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -31,9 +31,9 @@ func newTestNode(t *testing.T) *testNode {
 	return &testNode{apptest.NewStore(t, changes.Record), t, changes}
 }
 
-func (n *testNode) report(ref saltpeter.TargetRef, updates ...saltpeter.Update) {
+func (n *testNode) report(ref model.TargetRef, updates ...model.Update) {
 	n.t.Helper()
-	n.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}})
+	n.MustApply(&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: model.Nonce{1}, Updates: updates}}})
 }
 
 // startJobLogs starts writing job logs into dir. It returns a function that waits for the writer and returns the log of
@@ -70,16 +70,16 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 		n.Activate(apptest.NewJob("slow"))
 		ref := n.StartGrantedRun("slow")
 		readFast := n.startJobLogs(ctx, filepath.Join(dir, "fast"))
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
-			saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
+		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
+			model.Update{Kind: model.UpdateSkip, Seq: 2, Skipped: 7})
 		readFast()
 		n.MustApply(&fsm.EndTargets{
-			Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}},
+			Run: 1, Ends: []model.TargetEnd{{From: model.Started, State: model.Lost, Text: "silent"}},
 		})
 		early := readFast()
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Skipped: 9},
-			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 4, Data: []byte("end\n")},
-			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 5, Code: 3})
+		n.report(ref, model.Update{Kind: model.UpdateSkip, Seq: 3, Skipped: 9},
+			model.Update{Kind: model.UpdateOutput, Seq: 4, Data: []byte("end\n")},
+			model.Update{Kind: model.UpdateResult, Seq: 5, Code: 3})
 		want := readFast()
 		late := n.startJobLogs(ctx, filepath.Join(dir, "late"))()
 		if late != want {
@@ -123,10 +123,10 @@ func TestJobLogsAfterRestore(t *testing.T) {
 		n.Activate(apptest.NewJob("slow"))
 		ref := n.StartGrantedRun("slow")
 		readLog := n.startJobLogs(ctx, dir)
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
+		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
 		parts := n.backupParts()
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("end\n")},
-			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 2, Data: []byte("end\n")},
+			model.Update{Kind: model.UpdateResult, Seq: 3})
 		before := readLog()
 		for i := range parts {
 			n.MustApply(&parts[i])

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Job output and events are stored in files called segments. A node can't read any output until it has fetched all of
@@ -132,7 +132,7 @@ func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Mem
 	if !responded {
 		hint = "start it and wait until the others have fetched them, or use --force to give them up"
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "%s has the only copy of %s of output",
+	return model.Errorf(model.CodeConflict, "%s has the only copy of %s of output",
 		s.roster.NameOf(leaving.ID), units.FormatCount(soleCopies, "segment")).
 		WithHint("%s", hint)
 }

@@ -7,11 +7,11 @@ import (
 	"math"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // When a job runs on many machines, they often print the same text. Packing replaces the outputs of a finished run with
@@ -58,7 +58,7 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	view := state.View()
 	p := &Packer{state: state, log: log, nextRun: view.NextRunNumber(), oldRunsBelow: view.NextRunNumber()}
 	// Queue unfinished runs as new, so that they don't wait for the scan of older runs after they end.
-	view.Unfinished(func(r *saltpeter.Run) bool {
+	view.Unfinished(func(r *model.Run) bool {
 		p.newQueue = append(p.newQueue, r.Num)
 		return true
 	})

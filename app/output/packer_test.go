@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeLeadership applies proposals to a testNode. It encodes them first, so they must fit into a log entry.
@@ -36,10 +36,10 @@ func (l fakeLeadership) Propose(ctx context.Context, prio cluster.Priority, c fs
 func outputOf(target int) string { return fmt.Sprintf("%3000d\n", target) }
 
 // startRunWithOutput starts a run on the given number of machines, and reports some output for each.
-func (n *testNode) startRunWithOutput(machines int) (refs []saltpeter.TargetRef) {
+func (n *testNode) startRunWithOutput(machines int) (refs []model.TargetRef) {
 	n.t.Helper()
 	run := n.View().NextRunNumber()
-	n.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
+	n.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
 	targets := &fsm.SetTargets{Run: run, Attempt: "1", Last: true}
 	for i := range machines {
 		targets.Machines = append(targets.Machines, fmt.Sprint("m", i))
@@ -47,39 +47,39 @@ func (n *testNode) startRunWithOutput(machines int) (refs []saltpeter.TargetRef)
 	n.MustApply(targets)
 	launch := n.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	for i, machine := range targets.Machines {
-		ref := saltpeter.TargetRef{Run: run, Target: uint32(i)}
+		ref := model.TargetRef{Run: run, Target: uint32(i)}
 		n.MustApply(&fsm.StartTarget{
-			Ask: saltpeter.GrantRequest{
+			Ask: model.GrantRequest{
 				Ref:   ref,
-				Nonce: saltpeter.Nonce{1},
+				Nonce: model.Nonce{1},
 				Ask:   1,
-				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine},
+				Sight: model.WrapperInfo{Launch: launch.ID, Machine: machine},
 			},
 		})
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(outputOf(i))})
+		n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 1, Data: []byte(outputOf(i))})
 		refs = append(refs, ref)
 	}
 	return refs
 }
 
-func (n *testNode) finishTargets(refs []saltpeter.TargetRef) {
+func (n *testNode) finishTargets(refs []model.TargetRef) {
 	for _, ref := range refs {
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+		n.report(ref, model.Update{Kind: model.UpdateResult, Seq: 2})
 	}
 }
 
-func (n *testNode) markLost(ref saltpeter.TargetRef) {
+func (n *testNode) markLost(ref model.TargetRef) {
 	n.MustApply(&fsm.EndTargets{
-		Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Started, State: saltpeter.Lost}},
+		Run: ref.Run, Ends: []model.TargetEnd{{Target: ref.Target, From: model.Started, State: model.Lost}},
 	})
 }
 
-func (n *testNode) reportLate(ref saltpeter.TargetRef) {
-	n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")},
-		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+func (n *testNode) reportLate(ref model.TargetRef) {
+	n.report(ref, model.Update{Kind: model.UpdateOutput, Seq: 2, Data: []byte("late")},
+		model.Update{Kind: model.UpdateResult, Seq: 3})
 }
 
-func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...saltpeter.OutputGap) {
+func (n *testNode) assertOutput(ref model.TargetRef, want string, gaps ...model.OutputGap) {
 	n.t.Helper()
 	r, err := NewStore(n.Store.Store, nil, n.changes).Open(n.t.Context(), ref)
 	if err != nil {
@@ -145,7 +145,7 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		n.markLost(refs[1])
 		n.MustApply(&fsm.Retain{Output: 1, Disk: fsm.DiskLimit{Node: "a"}}) // a full disk spares no failed run
 		n.reportLate(refs[1])
-		gap := saltpeter.OutputGap{Bytes: uint64(len(outputOf(0))), Dropped: true}
+		gap := model.OutputGap{Bytes: uint64(len(outputOf(0))), Dropped: true}
 		n.assertOutput(refs[0], "", gap)
 		n.assertOutput(refs[1], "late", gap)
 		log := n.startJobLogs(ctx, dir)()

@@ -7,9 +7,9 @@ import (
 	"io"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // Job output is stored in files called segments. A node that has received a Raft snapshot lacks these files until it
@@ -28,7 +28,7 @@ type Reader struct {
 
 // Open returns a Reader for a target's output. It fails if this node's copy is incomplete and no other node can serve
 // the output.
-func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, error) {
+func (s Store) Open(ctx context.Context, ref model.TargetRef) (*Reader, error) {
 	r := &Reader{localOutputReader: localOutputReader{s, ref}, ctx: ctx}
 	if !s.Incomplete() {
 		return r, nil
@@ -101,7 +101,7 @@ func (r *Reader) Size() int64 {
 
 // Gaps returns the places where output is missing, in order. If this node's output store is still incomplete, the
 // result comes from another node, as of the last call to Open or Size.
-func (r *Reader) Gaps() []saltpeter.OutputGap {
+func (r *Reader) Gaps() []model.OutputGap {
 	if !r.store.Incomplete() {
 		return r.localOutputReader.Gaps()
 	}
@@ -128,8 +128,8 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 		}
 		errs = append(errs, err)
 	}
-	return outputChunk{}, &saltpeter.Error{
-		Code:    saltpeter.CodeNoLeader,
+	return outputChunk{}, &model.Error{
+		Code:    model.CodeNoLeader,
 		Message: "this node's copy of the output is incomplete or damaged, and no other node supplies it",
 		Err:     errors.Join(errs...),
 		Hint:    "try again, and see: spctl cluster health",
@@ -171,7 +171,7 @@ func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk
 // its maximum length.
 type outputRequest struct {
 	_    struct{} `cbor:",toarray"`
-	Ref  saltpeter.TargetRef
+	Ref  model.TargetRef
 	Off  int64
 	Size int
 }
@@ -181,7 +181,7 @@ type outputChunk struct {
 	_     struct{} `cbor:",toarray"`
 	Data  []byte
 	Total int64 // current size of the target's stored output
-	Gaps  []saltpeter.OutputGap
+	Gaps  []model.OutputGap
 }
 
 // HandleOutput serves a chunk of stored output to another node. It handles peer.Output.

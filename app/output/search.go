@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // Scanner searches the output that this node stores.
@@ -106,7 +106,7 @@ func (s *segmentSearch) wantsStorageKey(key uint64) bool {
 func (s *segmentSearch) reportMatch(line outlog.MatchedLine) {
 	storageKey := line.Key.Run
 	s.scan.OnMatch(grep.MatchedLine{
-		Ref:      saltpeter.TargetRef{Run: s.index.restored.runForKey(storageKey), Target: line.Key.Target},
+		Ref:      model.TargetRef{Run: s.index.restored.runForKey(storageKey), Target: line.Key.Target},
 		AtMillis: int64(line.AtMillis),
 		Order:    [2]uint64{line.Segment, uint64(line.Position)}, // sorts the lines of one output
 		Text:     line.Text,
@@ -132,11 +132,11 @@ func toSearchError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, outlog.ErrSegmentsMissing):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable,
+		return model.Errorf(model.CodeUnavailable,
 			"this node can't search yet: it is still fetching output from the others").
 			WithHint("try again, or ask another node")
 	case errors.Is(err, outlog.ErrStale):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node's state was replaced during the search").
+		return model.Errorf(model.CodeUnavailable, "this node's state was replaced during the search").
 			WithHint("try again")
 	}
 	return fmt.Errorf("search output: %w", err)

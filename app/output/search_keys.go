@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // A search selects runs by number, but the output store knows only storage keys. Usually they are the same, because a

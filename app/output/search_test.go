@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // searchNode is a node with small segments. It also records what its machines printed, to compute the expected results.
@@ -25,8 +25,8 @@ type searchNode struct {
 	summary.Node
 	*Scanner
 	node    *testNode
-	printed map[saltpeter.TargetRef]string
-	seq     map[saltpeter.TargetRef]uint64
+	printed map[model.TargetRef]string
+	seq     map[model.TargetRef]uint64
 	runs    uint64
 }
 
@@ -44,8 +44,8 @@ func newSearchNode(t *testing.T) *searchNode {
 	return &searchNode{
 		Scanner: NewScanner(n.Store.Store),
 		node:    n,
-		printed: map[saltpeter.TargetRef]string{},
-		seq:     map[saltpeter.TargetRef]uint64{},
+		printed: map[model.TargetRef]string{},
+		seq:     map[model.TargetRef]uint64{},
 	}
 }
 
@@ -55,20 +55,20 @@ func (s *searchNode) summarizer() *summary.Summarizer {
 }
 
 // startRun starts a run on the machines m0 and m1.
-func (s *searchNode) startRun(job string) (refs []saltpeter.TargetRef) {
+func (s *searchNode) startRun(job string) (refs []model.TargetRef) {
 	s.runs++
-	s.node.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
+	s.node.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
 	var run uint64
-	s.node.View().Runs(0, func(r *saltpeter.Run) bool { run = r.Num; return false })
+	s.node.View().Runs(0, func(r *model.Run) bool { run = r.Num; return false })
 	s.node.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
 	launch := s.node.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
-	s.node.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
+	s.node.View().TargetsOf(run, 0, func(t model.Target) bool {
 		s.node.MustApply(&fsm.StartTarget{
-			Ask: saltpeter.GrantRequest{
+			Ask: model.GrantRequest{
 				Ref:   t.Ref,
-				Nonce: saltpeter.Nonce{1},
+				Nonce: model.Nonce{1},
 				Ask:   1,
-				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"},
+				Sight: model.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"},
 			},
 		})
 		refs = append(refs, t.Ref)
@@ -77,15 +77,15 @@ func (s *searchNode) startRun(job string) (refs []saltpeter.TargetRef) {
 	return refs
 }
 
-func (s *searchNode) print(ref saltpeter.TargetRef, text string) {
+func (s *searchNode) print(ref model.TargetRef, text string) {
 	s.seq[ref]++
 	s.printed[ref] += text
-	s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: s.seq[ref], Data: []byte(text)})
+	s.node.report(ref, model.Update{Kind: model.UpdateOutput, Seq: s.seq[ref], Data: []byte(text)})
 }
 
 // simulateRuns simulates concurrent runs, some of them long, that print chunks that end in the middle of a line.
 func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
-	var running []saltpeter.TargetRef
+	var running []model.TargetRef
 	for runs > 0 || len(running) > 0 {
 		if runs > 0 && len(running) < 6 {
 			running, runs = append(running, s.startRun([]string{"a", "b"}[rnd.IntN(2)])...), runs-1
@@ -95,7 +95,7 @@ func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
 			chunks := []string{"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200)}
 			s.print(ref, chunks[rnd.IntN(3)])
 		} else {
-			s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: s.seq[ref] + 1})
+			s.node.report(ref, model.Update{Kind: model.UpdateResult, Seq: s.seq[ref] + 1})
 			running = slices.Delete(running, i, i+1)
 		}
 	}
@@ -104,8 +104,8 @@ func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
 // expectedLines returns the lines that a search for "timeout" must find, in order.
 func (s *searchNode) expectedLines(job, machine string) (lines []string) {
 	v := s.node.View()
-	v.Runs(0, func(r *saltpeter.Run) bool {
-		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	v.Runs(0, func(r *model.Run) bool {
+		v.TargetsOf(r.Num, 0, func(t model.Target) bool {
 			for line := range strings.SplitSeq(s.printed[t.Ref], "\n") {
 				if strings.Contains(line, "timeout") && r.Job == cmp.Or(job, r.Job) &&
 					t.Machine == cmp.Or(machine, t.Machine) {
@@ -132,11 +132,11 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 		s.node.MustApply(&parts[i])
 	}
 	s.node.MustApply(&fsm.Restore{ID: "r", Parts: len(parts)})
-	s.node.MustApply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
+	s.node.MustApply(&fsm.LiftWindow{Scope: model.ScopeAll})
 	s.printed, s.runs = old.printed, old.runs
 	s.simulateRuns(rnd, 100)
-	if key, _ := s.node.View().OutputKey(saltpeter.TargetRef{Run: 50}); key.Run == 50 &&
-		s.printed[saltpeter.TargetRef{Run: 50}] != "" {
+	if key, _ := s.node.View().OutputKey(model.TargetRef{Run: 50}); key.Run == 50 &&
+		s.printed[model.TargetRef{Run: 50}] != "" {
 		t.Fatal("restored output has no key of its own")
 	}
 	for _, q := range []summary.Search{
@@ -198,7 +198,7 @@ func TestSearchRejectedWhileSegmentsMissing(t *testing.T) {
 			t.Error("the response began before the error, which prevents client failover")
 			return true
 		})
-	if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+	if model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("StreamSearch = %v, want CodeUnavailable", err)
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // unreadableStore is a store that has all segments, but whose first Reindex calls fail.
@@ -73,15 +73,15 @@ func (twoNodeCluster) Members() []cluster.Member {
 // A node that lacks output reads it from another node until it has fetched the segments. It then reads its own copy.
 func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	complete, incomplete := newTestNode(t), newTestNode(t)
-	var ref saltpeter.TargetRef
+	var ref model.TargetRef
 	text := bytes.Repeat([]byte("0123456789"), 50_000) // more than one chunk
 	for _, n := range []*testNode{complete, incomplete} {
 		n.Activate(apptest.NewJob("j"))
 		ref = n.StartGrantedRun("j")
 	}
 	for i := range 5 {
-		complete.report(ref, saltpeter.Update{
-			Kind: saltpeter.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000],
+		complete.report(ref, model.Update{
+			Kind: model.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000],
 		})
 	}
 	localStore, peerStore := incomplete.Store.Output(), complete.Store.Output()

@@ -5,11 +5,11 @@ import (
 	"io"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -29,13 +29,13 @@ func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeN
 }
 
 // Output implements sinks.OutputStore. It reads a target's output from this node's output log.
-func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (s Store) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
 	n, err := s.readLocalOutput(ref, p, off)
 	return n, s.toSinkError(ref, err)
 }
 
 // Gaps implements sinks.OutputStore. It returns the places where a target's output is missing.
-func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
+func (s Store) Gaps(ref model.TargetRef) ([]model.OutputGap, error) {
 	gaps, err := s.findOutputGaps(ref)
 	return gaps, s.toSinkError(ref, err)
 }
@@ -44,7 +44,7 @@ func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 //   - sinks.ErrOutputPending if this node has yet to fetch the output.
 //   - sinks.ErrOutputGone if the target was deleted.
 //   - err itself in all other cases.
-func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
+func (s Store) toSinkError(ref model.TargetRef, err error) error {
 	switch {
 	case errors.Is(err, outlog.ErrSegmentsMissing):
 		return sinks.ErrOutputPending
@@ -59,13 +59,13 @@ func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 
 // outputKey returns the key under which a target's output is stored. It returns false if the target is not in the
 // replicated state.
-func (s Store) outputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
+func (s Store) outputKey(ref model.TargetRef) (outlog.Key, bool) {
 	return s.state.View().OutputKey(ref)
 }
 
 // readLocalOutput reads a target's output from this node's output log. It returns io.EOF at the end, or immediately if
 // nothing is stored.
-func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
+func (s Store) readLocalOutput(ref model.TargetRef, p []byte, off int64) (int, error) {
 	outputLog := s.state.Output()
 	key, known := s.outputKey(ref)
 	if outputLog == nil || !known {
@@ -79,7 +79,7 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 }
 
 // findOutputGaps returns the places where a target's output is missing, in order.
-func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
+func (s Store) findOutputGaps(ref model.TargetRef) ([]model.OutputGap, error) {
 	view := s.state.View()
 	outputLog := s.state.Output()
 	target, known := view.Target(ref)
@@ -90,7 +90,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 	totalBytes := target.Stored + omittedBytes
 
 	// Collect the gaps that are recorded in the output itself.
-	var gaps []saltpeter.OutputGap
+	var gaps []model.OutputGap
 	var dataBytes int64
 	var gapBytes uint64
 	key, _ := view.OutputKey(ref)
@@ -100,7 +100,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 		case outlog.Data:
 			dataBytes += int64(len(f.Data))
 		case outlog.Skip:
-			gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: f.Skipped})
+			gaps = append(gaps, model.OutputGap{Offset: dataBytes, Bytes: f.Skipped})
 			gapBytes += f.Skipped
 		}
 		return true
@@ -113,7 +113,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 	// later, from a lost machine that reconnected.
 	run, _ := view.Run(ref.Run)
 	if run.OutputDropped && gapBytes < omittedBytes {
-		dropped := saltpeter.OutputGap{
+		dropped := model.OutputGap{
 			Bytes:       omittedBytes - gapBytes,
 			Dropped:     true,
 			NotRestored: run.OutputNotRestored,
@@ -125,7 +125,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 	// Any other missing bytes become a gap at the end.
 	accountedFor := uint64(dataBytes) + gapBytes
 	if accountedFor < totalBytes {
-		gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: totalBytes - accountedFor})
+		gaps = append(gaps, model.OutputGap{Offset: dataBytes, Bytes: totalBytes - accountedFor})
 	}
 	return gaps, nil
 }
@@ -133,7 +133,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 // localOutputReader reads a target's output from this node's output log only.
 type localOutputReader struct {
 	store Store
-	ref   saltpeter.TargetRef
+	ref   model.TargetRef
 }
 
 func (o localOutputReader) ReadAt(p []byte, off int64) (int, error) {
@@ -161,7 +161,7 @@ func (o localOutputReader) Size() int64 {
 	return 0
 }
 
-func (o localOutputReader) Gaps() []saltpeter.OutputGap {
+func (o localOutputReader) Gaps() []model.OutputGap {
 	gaps, err := o.store.findOutputGaps(o.ref)
 	if err != nil {
 		return nil // reading the output itself reports the error

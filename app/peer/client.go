@@ -9,10 +9,10 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 const (
@@ -60,7 +60,7 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	}
 	switch {
 	case envelope.Code != "":
-		return resp, &saltpeter.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
+		return resp, &model.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
 	case envelope.Body != nil: // the leader is another node
 		resp, err = convertMessageTo[Resp]([]byte(envelope.Body))
 	default: // the leader is this node
@@ -100,7 +100,7 @@ func AskLeaderWithRetry[Resp any](
 // It returns an error if this node is not a working member of a cluster, because no leader would ever appear.
 func (c *Client) withLeaderWaitTimeout(ctx context.Context) (context.Context, error) {
 	if reason := c.checkMembership(); reason != nil {
-		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).
+		return ctx, model.Errorf(model.CodeUnavailable, "%w", reason).
 			WithHint("ask another node, or run spctl status on this one")
 	}
 	return cluster.WithLeaderWait(ctx, api.LeaderWait), nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Handler serves one kind of request to a specific node.
@@ -60,7 +60,7 @@ func unknownKindError(number byte) error {
 type leaderResponse struct {
 	_       struct{} `cbor:",toarray"`
 	Body    cbor.RawMessage
-	Code    saltpeter.ErrorCode
+	Code    model.ErrorCode
 	Message string
 	Hint    string
 	// localBody replaces Body when the leader sends a request to itself. That avoids encoding, which costs a
@@ -68,7 +68,7 @@ type leaderResponse struct {
 	localBody any
 }
 
-// NewLeaderHandler adapts a typed function to a LeaderHandler. If f returns a *saltpeter.Error, the sender of the
+// NewLeaderHandler adapts a typed function to a LeaderHandler. If f returns a *model.Error, the sender of the
 // request receives it as the leader's answer. After any other error, the sender may retry.
 func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
@@ -83,7 +83,7 @@ func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error))
 		// Wrap the response, or an error for the user, in an envelope. For another node, the response is encoded first,
 		// and then the envelope around it.
 		var envelope leaderResponse
-		userErr, isUserErr := errors.AsType[*saltpeter.Error](err)
+		userErr, isUserErr := errors.AsType[*model.Error](err)
 		switch {
 		case isUserErr:
 			envelope.Code = userErr.Code

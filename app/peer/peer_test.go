@@ -9,8 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeCluster is a Cluster that serves all requests locally, as if this node were the leader and every other member.
@@ -75,7 +75,7 @@ func TestKindNumbersAreStable(t *testing.T) {
 // Responses are the same whether the leader is this node or another one. A user-facing error arrives without its cause.
 // Any other error is passed through, so that the request can be retried.
 func TestAskLeaderResponses(t *testing.T) {
-	userErr := &saltpeter.Error{Code: saltpeter.CodeConflict, Message: "no room", Hint: "make some", Err: io.EOF}
+	userErr := &model.Error{Code: model.CodeConflict, Message: "no room", Hint: "make some", Err: io.EOF}
 	otherErr := errors.New("broken")
 	newHandler := func(err error) LeaderHandler {
 		return NewLeaderHandler(func(_ context.Context, n int) (int, error) { return 2 * n, err })
@@ -95,7 +95,7 @@ func TestAskLeaderResponses(t *testing.T) {
 			t.Errorf("remote %t: AskLeader with other integer types = %d, %v, want 42", remote, got, err)
 		}
 		_, err := AskLeader[int](t.Context(), c, Start, 1)
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != userErr.Code ||
+		if e, ok := errors.AsType[*model.Error](err); !ok || e.Code != userErr.Code ||
 			e.Message != userErr.Message || e.Hint != userErr.Hint || e.Err != nil {
 			t.Errorf("remote %t: error = %#v, want the user error without its cause", remote, err)
 		}
@@ -149,16 +149,16 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, test := range []struct {
 			callErrs    []error
-			wantCode    saltpeter.ErrorCode
+			wantCode    model.ErrorCode
 			wantRetried bool
 		}{
 			{nil, "", false},
 			{[]error{cluster.ErrUnknown, cluster.ErrUnknown}, "", true},
-			{[]error{cluster.ErrNotLeader}, saltpeter.CodeNoLeader, false},
-			{[]error{cluster.ErrClosed}, saltpeter.CodeUnavailable, false},
-			{[]error{cluster.ErrTooLarge}, saltpeter.CodeTooLarge, false},
-			{[]error{cluster.ErrUnknown, cluster.ErrNotLeader}, saltpeter.CodeTimeout, true},
-			{[]error{cluster.ErrUnknown, cluster.ErrClosed}, saltpeter.CodeTimeout, true},
+			{[]error{cluster.ErrNotLeader}, model.CodeNoLeader, false},
+			{[]error{cluster.ErrClosed}, model.CodeUnavailable, false},
+			{[]error{cluster.ErrTooLarge}, model.CodeTooLarge, false},
+			{[]error{cluster.ErrUnknown, cluster.ErrNotLeader}, model.CodeTimeout, true},
+			{[]error{cluster.ErrUnknown, cluster.ErrClosed}, model.CodeTimeout, true},
 		} {
 			fake := &fakeCluster{
 				callErrs: slices.Clone(test.callErrs),
@@ -169,7 +169,7 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 			got, retried, err := AskLeaderWithRetry[int](t.Context(), NewClient(fake, alwaysMember), CommitCommand, 1)
 			ok := err == nil && got == 7
 			if test.wantCode != "" {
-				ok = saltpeter.CodeOf(err) == test.wantCode
+				ok = model.CodeOf(err) == test.wantCode
 			}
 			if !ok || retried != test.wantRetried {
 				t.Errorf("after errors %v: unexpected result %d, retried %t, error %v",
@@ -184,12 +184,12 @@ func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
 	c := NewClient(fake, func() error { return errors.New("it waits to be admitted") })
 	_, _, err := AskLeaderWithRetry[int](t.Context(), c, CommitCommand, 1)
 	for name, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" ||
+		if model.CodeOf(err) != model.CodeUnavailable || err.Error() != "it waits to be admitted" ||
 			fake.handled > 0 {
 			t.Errorf("%s: error = %v, want CodeUnavailable without calling the leader", name, err)
 		}
 	}
-	if err := NewClient(fake, alwaysMember).Barrier(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if err := NewClient(fake, alwaysMember).Barrier(t.Context()); model.CodeOf(err) != model.CodeNoLeader {
 		t.Errorf("Barrier without a leader = %v, want CodeNoLeader", err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo"
-	"github.com/syscollective/saltpeter/internal/flaghelp"
+	"github.com/syscollective/saltpeter/internal/text/flaghelp"
 )
 
 // runDemo implements "saltpeter demo", which runs three nodes with sample jobs on this host until Ctrl-C. It returns

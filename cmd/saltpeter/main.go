@@ -18,13 +18,13 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/dnscache"
-	"github.com/syscollective/saltpeter/internal/flaghelp"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/dnscache"
+	"github.com/syscollective/saltpeter/internal/text/flaghelp"
 )
 
 // Exit codes.
@@ -121,14 +121,14 @@ func printStdout(format string, args ...any) {
 // printError prints err to standard error, followed by its hint if it has one.
 func printError(err error) {
 	fmt.Fprintf(stderr, "error: %v\n", err)
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Hint != "" {
+	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {
 		fmt.Fprintf(stderr, "  %s\n", strings.ReplaceAll(e.Hint, "\n", "\n  "))
 	}
 }
 
 // printSettingsProblems prints the problems found in the node's settings. It reports whether any of them is an error,
 // which prevents the node from starting.
-func printSettingsProblems(problems []saltpeter.Problem) bool {
+func printSettingsProblems(problems []model.Problem) bool {
 	fatal := false
 	for _, p := range problems {
 		fmt.Fprintln(stderr, p.String())

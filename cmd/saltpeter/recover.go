@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/flaghelp"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/flaghelp"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // runRecover implements "saltpeter recover", which makes this host's stopped node the only member of its cluster. It is
@@ -90,7 +90,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	case err != nil:
 		printStdout("The other nodes can't be asked whether they have a leader (see --key-file): %v\n", err)
 	case name != "":
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%s has a leader, so a recovery would make a second cluster",
+		return model.Errorf(model.CodeConflict, "%s has a leader, so a recovery would make a second cluster",
 			name).WithHint("start or replace this node; to give up the running cluster instead, stop its nodes first")
 	}
 
@@ -158,7 +158,7 @@ func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
 // input is not a terminal.
 func confirmClusterID(id string) error {
 	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil { // fails unless it is a terminal
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
+		return model.Errorf(model.CodeConflict, "this needs confirmation").
 			WithHint("no terminal to prompt on: use -y")
 	}
 
@@ -166,7 +166,7 @@ func confirmClusterID(id string) error {
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	nothingRead := err != nil && line == ""
 	if nothingRead || strings.TrimSpace(line) != id {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not the cluster's UUID: nothing was changed")
+		return model.Errorf(model.CodeConflict, "that is not the cluster's UUID: nothing was changed")
 	}
 	return nil
 }

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // stdioPath is the file name that means standard input or standard output.
@@ -192,7 +192,7 @@ func streamBackup(
 }
 
 func interruptedBackupError(err error) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup was interrupted: %w", err).
+	return model.Errorf(model.CodeUnavailable, "the backup was interrupted: %w", err).
 		WithHint("try again; the node's log has details")
 }
 

@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 )
 
 // verifiedBackup describes a backup that was read to the end and verified.
@@ -97,7 +97,7 @@ func copyBackupToTempFile(src io.Reader, path string) (*os.File, error) {
 	removeErr := os.Remove(f.Name()) // the open file stays readable
 	if err := errors.Join(removeErr, copyErr); err != nil {
 		f.Close()
-		return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).
+		return nil, model.Errorf(model.CodeInternal, "copy %s: %w", path, err).
 			WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
 	}
 	_, err = f.Seek(0, io.SeekStart)

@@ -5,10 +5,10 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Catching up lets a machine run a job late. If a machine is unreachable at the job's scheduled time, the scheduled run
@@ -45,7 +45,7 @@ func catchUpRunsLine(status *api.CatchUpStatus) string {
 // missedRunLine returns the line "catches up on RUN" if r makes up for a run that some machines missed. Otherwise
 // it returns "".
 func missedRunLine(r *api.Run) string {
-	if r.Cause != saltpeter.CauseCatchUp {
+	if r.Cause != model.CauseCatchUp {
 		return ""
 	}
 	return "catches up on " + r.Parent
@@ -85,7 +85,7 @@ const maxRunsCheckedForRetry = 20
 func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string, except ...string) (*api.Run, error) {
 	// Search the recent failed runs. The job's status doesn't show the failure yet, and the job's newest run may be a
 	// later catch-up run.
-	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
+	states := model.RunFailed.String() + "," + model.RunLaunchFailed.String()
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)
 	if err != nil {
 		return nil, err

@@ -6,26 +6,26 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newCaughtUpNode returns a node with a scheduled run that failed on web-1, and a catch-up run that succeeded on web-2.
-func newCaughtUpNode() (n *apitest.Node, scheduled, catchUp *saltpeter.Run) {
+func newCaughtUpNode() (n *apitest.Node, scheduled, catchUp *model.Run) {
 	n = apitest.New()
-	n.AddJob("update", func(*saltpeter.JobStatus) {})
-	scheduled = n.AddRunIgnoringMachine("update", saltpeter.Failed)
+	n.AddJob("update", func(*model.JobStatus) {})
+	scheduled = n.AddRunIgnoringMachine("update", model.Failed)
 	return n, scheduled, n.AddCatchUpRun(scheduled, "web-2")
 }
 
 func TestFailedOfOmitsCaughtUpMachines(t *testing.T) {
-	for state, want := range map[saltpeter.RunState]bool{
-		saltpeter.RunOK: false, saltpeter.RunRunning: false, saltpeter.RunFailed: true,
+	for state, want := range map[model.RunState]bool{
+		model.RunOK: false, model.RunRunning: false, model.RunFailed: true,
 	} {
 		n, scheduled, catchUp := newCaughtUpNode()
-		if state != saltpeter.RunOK {
-			n.UpdateTarget(catchUp.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
-			n.UpdateRun(catchUp.Num, func(r *saltpeter.Run) { r.State = state })
+		if state != model.RunOK {
+			n.UpdateTarget(catchUp.Num, 0, func(t *model.Target) { t.State = model.Failed })
+			n.UpdateRun(catchUp.Num, func(r *model.Run) { r.State = state })
 		}
 		_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil,
 			"start", "update", "--failed-of", scheduled.ID, "-o", "json")
@@ -41,8 +41,8 @@ func TestCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 
 func testCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 	n, scheduled, _ := newCaughtUpNode()
-	n.UpdateRun(scheduled.Num, func(r *saltpeter.Run) {
-		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().UnixMilli() + 300_000}
+	n.UpdateRun(scheduled.Num, func(r *model.Run) {
+		r.Attempt = &model.Attempt{First: r.ID, RetryMillis: n.Now().UnixMilli() + 300_000}
 	})
 	n.AppendOutput(scheduled.Num, 0, []byte("disk full\n"))
 	for _, line := range []string{"why update", "logs update --failed"} {
@@ -55,7 +55,7 @@ func testCatchUpRunDoesNotHidePendingRetry(t *testing.T) {
 
 func TestWhyReportsEndOfCatchUp(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	n.AddJob("update", func(s *model.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
 	run := n.AddRunAwaitingMachines("update", "desk-1")
 	addr := serve(t, n)
 	for _, hasEnded := range []bool{false, true} {
@@ -78,8 +78,8 @@ func TestWhyNamesCatchUpRunsInsteadOfDoctor(t *testing.T) {
 
 func TestFailedLogsOmitIgnoredMachines(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(*saltpeter.JobStatus) {})
-	run := n.AddRunIgnoringMachine("update", saltpeter.OK)
+	n.AddJob("update", func(*model.JobStatus) {})
+	run := n.AddRunIgnoringMachine("update", model.OK)
 	_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", run.ID, "--failed")
 	if !strings.Contains(errs, "no machine failed") {
 		t.Errorf("stderr = %q, want it to say that no machine failed", errs)
@@ -88,7 +88,7 @@ func TestFailedLogsOmitIgnoredMachines(t *testing.T) {
 
 func TestReportOmitsCatchUpRunWithoutMachines(t *testing.T) {
 	n, scheduled, catchUp := newCaughtUpNode()
-	n.EndRun(catchUp.Num, saltpeter.RunNoTargets, "")
+	n.EndRun(catchUp.Num, model.RunNoTargets, "")
 	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "report", "--since", "12h", "-o", "wide")
 	if !strings.Contains(out, scheduled.ID) || strings.Contains(out, catchUp.ID) {
 		t.Errorf("report printed %s%s; want only the scheduled run", out, errs)
@@ -97,7 +97,7 @@ func TestReportOmitsCatchUpRunWithoutMachines(t *testing.T) {
 
 func TestPlannedRerunIsRefusedWhileMachinesAreAwaited(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(s *saltpeter.JobStatus) {
+	n.AddJob("update", func(s *model.JobStatus) {
 		s.Job.CatchUp = 20 * time.Hour
 	})
 	run := n.AddRunAwaitingMachines("update", "desk-1")

@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) clusterCommand() *cobra.Command {
@@ -145,7 +145,7 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 			break
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet",
+			return model.Errorf(model.CodeTimeout, "cluster %s is created, but %s is not its leader yet",
 				created.ID, created.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}

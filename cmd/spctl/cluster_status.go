@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) runClusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
@@ -52,7 +52,7 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 // if the status request fails.
 func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 	status, err := cl.Status(ctx)
-	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
+	if err != nil || status.Value.Launcher.Kind != model.LauncherSalt {
 		return
 	}
 

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fakeCluster is a three-node cluster with one node down.
@@ -95,28 +95,28 @@ func (f *fakeCluster) Health(context.Context) (api.Health, error) {
 	}}, nil
 }
 
-func (f *fakeCluster) Init(context.Context, saltpeter.Actor, bool) (api.ClusterBegun, error) {
-	return api.ClusterBegun{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is a member of cluster prod already")
+func (f *fakeCluster) Init(context.Context, model.Actor, bool) (api.ClusterBegun, error) {
+	return api.ClusterBegun{}, model.Errorf(model.CodeConflict, "this node is a member of cluster prod already")
 }
 
-func (f *fakeCluster) Moved(context.Context, saltpeter.Actor) (api.Member, error) {
+func (f *fakeCluster) Moved(context.Context, model.Actor) (api.Member, error) {
 	return api.Member{Name: "sp-2", Address: "10.0.2.12:8890"}, nil
 }
 
-func (f *fakeCluster) Remove(_ context.Context, _ saltpeter.Actor, node string, force bool) (api.Removed, error) {
+func (f *fakeCluster) Remove(_ context.Context, _ model.Actor, node string, force bool) (api.Removed, error) {
 	f.removeRequests = append(f.removeRequests, node)
 	if !force {
-		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "removing %s leaves 2 voters (no node may fail)",
+		return api.Removed{}, model.Errorf(model.CodeConflict, "removing %s leaves 2 voters (no node may fail)",
 			node).WithHint("add a node first, or use --force")
 	}
 	return api.Removed{ID: "3", Name: node, Voters: 2}, nil
 }
 
-func (f *fakeCluster) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
+func (f *fakeCluster) Leave(ctx context.Context, by model.Actor, force bool) (api.Removed, error) {
 	return f.Remove(ctx, by, "sp-2", force)
 }
 
-func (f *fakeCluster) Transfer(_ context.Context, _ saltpeter.Actor, node string) (api.Transferred, error) {
+func (f *fakeCluster) Transfer(_ context.Context, _ model.Actor, node string) (api.Transferred, error) {
 	f.leader = node
 	return api.Transferred{From: "sp-2", To: node, Term: 42, Millis: 12}, nil
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -104,7 +104,7 @@ func (g clusterGoal) await(ctx context.Context, fetch clusterFetcher) (resp clie
 				return resp, err
 			}
 			obstacle = strings.Join(g.findObstacles(&resp.Value), "; ")
-		case exitCodes[saltpeter.CodeOf(err)] == exitForbidden:
+		case exitCodes[model.CodeOf(err)] == exitForbidden:
 			return resp, err
 		case ctx.Err() == nil || obstacle == "":
 			obstacle = "no answer from a node: " + err.Error()
@@ -123,7 +123,7 @@ func (g clusterGoal) await(ctx context.Context, fetch clusterFetcher) (resp clie
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return resp, ctx.Err()
 	}
-	return resp, saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting: %s", obstacle).
+	return resp, model.Errorf(model.CodeTimeout, "gave up waiting: %s", obstacle).
 		WithHint("see spctl cluster health, and journalctl -u saltpeter")
 }
 
@@ -140,10 +140,10 @@ func (g clusterGoal) checkPossible(cluster *api.Cluster) error {
 	case g.canStop == "" || isUnknown || cluster.Voters < int(g.voters):
 		return nil
 	case !slices.ContainsFunc(cluster.Members, g.isToStop):
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", g.canStop).
+		return model.Errorf(model.CodeNotFound, "there is no member %q", g.canStop).
 			WithHint("see: spctl cluster members")
 	case cluster.Voters < 3:
-		return saltpeter.Errorf(saltpeter.CodeConflict, "a cluster with %s can't do without a node",
+		return model.Errorf(model.CodeConflict, "a cluster with %s can't do without a node",
 			units.FormatCount(cluster.Voters, "voter")).
 			WithHint("if you stop it anyway, no job starts until it is back")
 	default:

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter/internal/flaghelp"
+	"github.com/syscollective/saltpeter/internal/text/flaghelp"
 )
 
 // commandGroup is a titled list of commands in a help text.

@@ -9,17 +9,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // configCheckResult is the output of spctl config check -o json.
 type configCheckResult struct {
-	Valid    bool                `json:"valid"`
-	Jobs     int                 `json:"jobs"`
-	Files    int                 `json:"files"`
-	Problems []saltpeter.Problem `json:"problems"`
+	Valid    bool            `json:"valid"`
+	Jobs     int             `json:"jobs"`
+	Files    int             `json:"files"`
+	Problems []model.Problem `json:"problems"`
 }
 
 func (c *cli) configCommand() *cobra.Command {
@@ -157,7 +157,7 @@ const wholeDirectory = "."
 
 // keepRelevantProblems reduces a result to its errors, and the other problems of the named files.
 func keepRelevantProblems(result *config.Result, files []string) {
-	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {
+	result.Problems = slices.DeleteFunc(result.Problems, func(p model.Problem) bool {
 		isNamed := slices.Contains(files, wholeDirectory) || slices.Contains(files, p.File)
 		// In files written for the Python Saltpeter, the differences from it are warnings instead of notes, and stay.
 		isDropped := (p.Python && p.Level == config.LevelNote) || (!isNamed && p.Level != config.LevelError)
@@ -174,7 +174,7 @@ func (c *cli) showConfigCheck(dir string, result *config.Result) error {
 	if c.wantsJSONOrYAML() {
 		return c.printValue(configCheckResult{
 			Valid: result.OK(), Jobs: result.Counts.Jobs, Files: result.Counts.Files,
-			Problems: append([]saltpeter.Problem{}, result.Problems...), // prints as [] if empty, not as null
+			Problems: append([]model.Problem{}, result.Problems...), // prints as [] if empty, not as null
 		})
 	}
 	c.stdout("%s%s\n", formatProblemsIn(dir, result.Problems), result.Summary())
@@ -182,7 +182,7 @@ func (c *cli) showConfigCheck(dir string, result *config.Result) error {
 }
 
 // formatProblemsIn formats the problems of the files in dir, with paths that open from the working directory.
-func formatProblemsIn(dir string, problems []saltpeter.Problem) string {
+func formatProblemsIn(dir string, problems []model.Problem) string {
 	problems = slices.Clone(problems)
 	for i, p := range problems {
 		path := filepath.Join(dir, p.File)

@@ -9,13 +9,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -29,13 +29,13 @@ const (
 // "web-*".
 type targetExpressionKey struct{ kind, targets string }
 
-func targetExpressionOf(j *saltpeter.Job) targetExpressionKey {
+func targetExpressionOf(j *model.Job) targetExpressionKey {
 	return targetExpressionKey{kind: j.TargetType, targets: strings.Join(j.Targets, "\x00")}
 }
 
 // targetMatchResult holds the machines that match a target expression, as reported by a node.
 type targetMatchResult struct {
-	job     *saltpeter.Job // the first job that uses the expression
+	job     *model.Job // the first job that uses the expression
 	matched api.Matched
 	err     error // why the node rejected the expression, if it did
 }
@@ -51,7 +51,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	if err == nil {
 		err = checkMaintenanceMachines(ctx, cl, result)
 	}
-	if saltpeter.CodeOf(err) == saltpeter.CodeForbidden { // an expression can test a guess about a pillar
+	if model.CodeOf(err) == model.CodeForbidden { // an expression can test a guess about a pillar
 		c.printNotices("the targets, and the paths and addresses on the nodes, were not checked: " + err.Error())
 		return nil
 	}
@@ -80,7 +80,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 
 // matchTargetExpressions asks a node which machines each job targets. Jobs with the same expression share one request.
 func matchTargetExpressions(
-	ctx context.Context, cl *client.Client, jobs []*saltpeter.Job,
+	ctx context.Context, cl *client.Client, jobs []*model.Job,
 ) (map[targetExpressionKey]*targetMatchResult, error) {
 	matches := map[targetExpressionKey]*targetMatchResult{}
 	for _, j := range jobs {
@@ -102,8 +102,8 @@ func matchTargetExpressions(
 // expression itself is stored in m.err. Any other error is returned.
 func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error {
 	resp, err := cl.Match(ctx, m.job.TargetType, m.job.Targets)
-	switch saltpeter.CodeOf(err) {
-	case saltpeter.CodeConfig, saltpeter.CodeInvalid, saltpeter.CodeTooLarge:
+	switch model.CodeOf(err) {
+	case model.CodeConfig, model.CodeInvalid, model.CodeTooLarge:
 		m.err = err
 		return nil
 	}
@@ -113,9 +113,9 @@ func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error 
 
 // addProblems adds any problems with the target expression to the given Result, under the given job's name.
 func (m *targetMatchResult) addProblems(result *config.Result, job string) {
-	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
+	if e, ok := errors.AsType[*model.Error](m.err); ok {
 		level := config.LevelError
-		if e.Code == saltpeter.CodeTooLarge {
+		if e.Code == model.CodeTooLarge {
 			level = config.LevelNote // the list is too long to check in one request
 		}
 		result.AddTargetsProblem(job, level, e.Message, e.Hint)
@@ -147,7 +147,7 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 	if len(result.Maintenance.Machines) == 0 {
 		return nil
 	}
-	if result.Settings.Launcher == saltpeter.LauncherLocal {
+	if result.Settings.Launcher == model.LauncherLocal {
 		return nil // without Salt, the files themselves define the machines
 	}
 
@@ -162,7 +162,7 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 
 	for _, name := range result.Maintenance.Machines {
 		matchesName := func(machine string) bool {
-			return machine == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, machine))
+			return machine == name || (model.IsPattern(name) && model.MatchPattern(name, machine))
 		}
 		if slices.ContainsFunc(fleet, matchesName) {
 			continue

@@ -5,19 +5,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newNodeWithDepartures returns a node on which web-3 has replaced web-2 in three jobs, and the last run of "backup".
-func newNodeWithDepartures() (*apitest.Node, *saltpeter.Run) {
+func newNodeWithDepartures() (*apitest.Node, *model.Run) {
 	n := apitest.New()
-	var run *saltpeter.Run
+	var run *model.Run
 	for _, job := range []string{"sync", "update", "backup"} {
-		n.AddJob(job, func(j *saltpeter.JobStatus) { j.Job.TargetType = "grain" })
+		n.AddJob(job, func(j *model.JobStatus) { j.Job.TargetType = "grain" })
 		for i, machine := range []string{"web-2", "web-3"} {
 			run = n.AddRun(job, n.Now().Add(time.Duration(i-2)*time.Hour), machine)
-			n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+			n.FinishTarget(run.Num, 0, model.OK, 0)
 		}
 	}
 	return n, run
@@ -57,7 +57,7 @@ func TestReportOmitsDeparturesOutsideItsFilters(t *testing.T) {
 
 func TestTargetsWarnOfMinionThatDisagreesWithMasters(t *testing.T) {
 	n, url := serveWithFakeSalt(t)
-	n.AddJob("billing", func(j *saltpeter.JobStatus) { j.Job.TargetType = "grain" })
+	n.AddJob("billing", func(j *model.JobStatus) { j.Job.TargetType = "grain" })
 
 	code, out, _ := runSpctl(t.Context(), n, url, nil, "jobs", "targets", "billing")
 

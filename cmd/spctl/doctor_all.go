@@ -9,7 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // diagnoseAllMachines runs the checks of spctl doctor on all machines, one API page at a time, and prints the combined

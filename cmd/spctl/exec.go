@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // execOptions holds the parsed command line of spctl exec.
@@ -118,8 +118,8 @@ func (c *cli) execOnMachines(ctx context.Context, opts *execOptions) error {
 	defer cancel()
 	idempotencyKey := "spctl-" + rand.Text()
 	resp, err := cl.Exec(reqCtx, opts.body, idempotencyKey)
-	if e := errorWithCode(err, saltpeter.CodeTimeout); e != nil {
-		return e.WithHint("the run may or may not have started; see: spctl runs %s", saltpeter.ExecJob)
+	if e := errorWithCode(err, model.CodeTimeout); e != nil {
+		return e.WithHint("the run may or may not have started; see: spctl runs %s", model.ExecJob)
 	}
 	if err != nil {
 		return err

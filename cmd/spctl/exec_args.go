@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The command line of spctl exec mixes spctl's options with those of the command to run. All of these are accepted:
@@ -151,7 +151,7 @@ func parseExecTargets(typeFlag, text string) (targetType string, targets []strin
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
 	targetType = typeFlag
 	if targetType == "" && hasCommas {
-		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
+		if model.IsPattern(text) || strings.ContainsAny(text, "@:") {
 			return "", nil, usageErrorf("a list can contain only machine names: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
 		}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runExec runs spctl exec with the space-separated words, in which "_" represents a space. It returns the exit code, a
@@ -23,7 +23,7 @@ func runExec(t *testing.T, words string) (code int, started, printed string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s, _ := view.Job(saltpeter.ExecJob); s.Job != nil {
+	if s, _ := view.Job(model.ExecJob); s.Job != nil {
 		started = fmt.Sprintf("%s %v %s: %s", s.Job.TargetType, s.Job.Targets, s.Job.Timeout, s.Job.Command)
 	}
 	return code, started, out + errs

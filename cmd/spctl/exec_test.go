@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Separate words must reach the shell as the same words, and a single string must reach it unchanged.
@@ -34,7 +34,7 @@ func TestExecQuotesCommand(t *testing.T) {
 
 func TestStartWithParameters(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
+	n.AddJob("deploy", func(s *model.JobStatus) {
 		s.Job.Parameters = map[string]string{"VERSION": `\d+\.\d+`, "COLOR": "blue|green"}
 		s.Job.Env = map[string]string{"COLOR": "blue"}
 	})

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // These are spctl's exit codes. 0 means success.
@@ -35,20 +35,20 @@ const (
 )
 
 // exitCodes maps each API error code to spctl's exit code.
-var exitCodes = map[saltpeter.ErrorCode]int{
-	saltpeter.CodeInvalid:         exitUsage,
-	saltpeter.CodeTooLarge:        exitUsage,
-	saltpeter.CodeNotFound:        exitNotFound,
-	saltpeter.CodeUnauthenticated: exitForbidden,
-	saltpeter.CodeForbidden:       exitForbidden,
-	saltpeter.CodeConflict:        exitConflict,
-	saltpeter.CodeMismatch:        exitConflict,
-	saltpeter.CodeTooMany:         exitUnreachable,
-	saltpeter.CodeNoLeader:        exitUnreachable,
-	saltpeter.CodeUnavailable:     exitUnreachable,
-	saltpeter.CodeTimeout:         exitTimeout,
-	saltpeter.CodeConfig:          exitInvalidConfig,
-	saltpeter.CodeInternal:        exitFailed,
+var exitCodes = map[model.ErrorCode]int{
+	model.CodeInvalid:         exitUsage,
+	model.CodeTooLarge:        exitUsage,
+	model.CodeNotFound:        exitNotFound,
+	model.CodeUnauthenticated: exitForbidden,
+	model.CodeForbidden:       exitForbidden,
+	model.CodeConflict:        exitConflict,
+	model.CodeMismatch:        exitConflict,
+	model.CodeTooMany:         exitUnreachable,
+	model.CodeNoLeader:        exitUnreachable,
+	model.CodeUnavailable:     exitUnreachable,
+	model.CodeTimeout:         exitTimeout,
+	model.CodeConfig:          exitInvalidConfig,
+	model.CodeInternal:        exitFailed,
 }
 
 // silentExitError makes spctl exit with the given code without printing an error message.
@@ -74,9 +74,9 @@ func (c *cli) reportError(ctx context.Context, err error) int {
 		return exitInterrupted
 	}
 
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
+	apiErr, ok := errors.AsType[*model.Error](err)
 	if !ok {
-		apiErr = &saltpeter.Error{Code: saltpeter.CodeInternal, Message: err.Error(), Err: err}
+		apiErr = &model.Error{Code: model.CodeInternal, Message: err.Error(), Err: err}
 	}
 	if c.wantsJSONOrYAML() {
 		c.printErrorJSON(apiErr)
@@ -111,7 +111,7 @@ func (c *cli) warnIfStaleOrAuthOff(err error) {
 }
 
 // printErrorJSON writes e to standard error in the API's JSON error format.
-func (c *cli) printErrorJSON(e *saltpeter.Error) {
+func (c *cli) printErrorJSON(e *model.Error) {
 	enc := json.NewEncoder(c.errOut)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(api.NewProblem(e)); err != nil {
@@ -120,7 +120,7 @@ func (c *cli) printErrorJSON(e *saltpeter.Error) {
 }
 
 // printError writes e to standard error as text: first the message, then any detailed problems, and then the hint.
-func (c *cli) printError(e *saltpeter.Error) {
+func (c *cli) printError(e *model.Error) {
 	c.printLabeled(red, "error:", e.Message)
 
 	for _, p := range e.Problems {
@@ -147,26 +147,26 @@ func (c *cli) printError(e *saltpeter.Error) {
 }
 
 // usageErrorf returns an error for an invalid command line, or for an invalid file that it names.
-func usageErrorf(format string, args ...any) *saltpeter.Error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
+func usageErrorf(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
 // notFoundErrorf returns an error that makes spctl exit with exitNotFound.
-func notFoundErrorf(format string, args ...any) *saltpeter.Error {
-	return saltpeter.Errorf(saltpeter.CodeNotFound, format, args...)
+func notFoundErrorf(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeNotFound, format, args...)
 }
 
 // conflictErrorf returns an error that makes spctl exit with exitConflict.
-func conflictErrorf(format string, args ...any) *saltpeter.Error {
-	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...)
+func conflictErrorf(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeConflict, format, args...)
 }
 
-// errorWithCode returns the *saltpeter.Error in err if it has the given code, and otherwise nil.
-func errorWithCode(err error, code saltpeter.ErrorCode) *saltpeter.Error {
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == code {
+// errorWithCode returns the *model.Error in err if it has the given code, and otherwise nil.
+func errorWithCode(err error, code model.ErrorCode) *model.Error {
+	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == code {
 		return e
 	}
 	return nil
 }
 
-func isNotFound(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeNotFound }
+func isNotFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxExplainedTicks is the maximum number of scheduled times in the output of "spctl jobs explain".
@@ -109,21 +109,21 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 
 // loadJobToExplain reads the named job from the configuration files in dir. It fails if the files have an error that
 // may affect the job's schedule, and only warns about other errors.
-func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
+func (c *cli) loadJobToExplain(dir, name string) (*model.Job, error) {
 	result := config.Load(dir)
-	i := slices.IndexFunc(result.Jobs, func(j *saltpeter.Job) bool { return j.Name == name })
+	i := slices.IndexFunc(result.Jobs, func(j *model.Job) bool { return j.Name == name })
 	found := i >= 0
 	if !found && result.OK() {
 		return nil, notFoundErrorf("%s has no job %s", dir, name)
 	}
 
-	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
+	errs := slices.DeleteFunc(result.Problems, func(p model.Problem) bool { return p.Level != config.LevelError })
 	errorCount := units.FormatCount(len(errs), "error")
 	// affectsSchedule may be called only if the job was found.
-	affectsSchedule := func(p saltpeter.Problem) bool { return problemAffectsSchedule(p, result.Jobs[i]) }
+	affectsSchedule := func(p model.Problem) bool { return problemAffectsSchedule(p, result.Jobs[i]) }
 	if !found || slices.ContainsFunc(errs, affectsSchedule) {
 		c.stderr("%s", config.Format(errs))
-		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
+		return nil, model.Errorf(model.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
 	}
 	if len(errs) > 0 {
 		c.printLabeled(yellow, "warning:", "these files can't be activated because of "+errorCount+
@@ -134,7 +134,7 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 
 // problemAffectsSchedule reports whether a configuration problem may make the job's schedule wrong. That is so if the
 // problem is in the job itself, or in a calendar of days that the job excludes.
-func problemAffectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
+func problemAffectsSchedule(p model.Problem, job *model.Job) bool {
 	// Any problem in the job counts. For example, a job that is defined twice is still parsed, but may have the wrong
 	// schedule.
 	if isProblemUnder(p, job.Name) {

@@ -8,9 +8,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // showExplanation prints a schedule's next start times and its excluded days. zoneName is the schedule's time zone, or
@@ -31,7 +31,7 @@ func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string
 
 	jobZone, err := cronexpr.LoadLocation(zoneName)
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeConfig, "%w", err)
+		return model.Errorf(model.CodeConfig, "%w", err)
 	}
 	zoneName = cmp.Or(zoneName, "UTC")
 	userZone := c.userZone()

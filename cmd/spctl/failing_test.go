@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestCommandsAgreeOnJobWithoutMachines(t *testing.T) {
@@ -17,20 +17,20 @@ func TestCommandsAgreeOnJobWithoutMachines(t *testing.T) {
 
 func testCommandsAgreeOnJobWithoutMachines(t *testing.T) {
 	for name, test := range map[string]struct {
-		change      func(*saltpeter.Run)
+		change      func(*model.Run)
 		wantFailing bool
 	}{
-		"nothing matched":    {func(*saltpeter.Run) {}, true},
-		"own data unmatched": {func(r *saltpeter.Run) { r.Counts[saltpeter.Unmatched] = 2 }, true},
-		"in maintenance":     {func(r *saltpeter.Run) { r.Counts[saltpeter.InMaintenance] = 2 }, false},
-		"still running":      {func(r *saltpeter.Run) { r.Counts[saltpeter.Overlapping] = 2 }, false},
-		"canceled":           {func(r *saltpeter.Run) { r.EndReason = saltpeter.ReasonCanceled }, false},
-		"mistyped machine":   {func(r *saltpeter.Run) { r.Machines = []string{"bd1"} }, false},
+		"nothing matched":    {func(*model.Run) {}, true},
+		"own data unmatched": {func(r *model.Run) { r.Counts[model.Unmatched] = 2 }, true},
+		"in maintenance":     {func(r *model.Run) { r.Counts[model.InMaintenance] = 2 }, false},
+		"still running":      {func(r *model.Run) { r.Counts[model.Overlapping] = 2 }, false},
+		"canceled":           {func(r *model.Run) { r.EndReason = model.ReasonCanceled }, false},
+		"mistyped machine":   {func(r *model.Run) { r.Machines = []string{"bd1"} }, false},
 	} {
 		n := apitest.New()
 		n.AddJob("sync", nil)
 		r := n.AddRun("sync", n.Now().Add(-time.Hour))
-		n.EndRun(r.Num, saltpeter.RunNoTargets, "no machine matched")
+		n.EndRun(r.Num, model.RunNoTargets, "no machine matched")
 		n.UpdateRun(r.Num, test.change)
 		addr := serve(t, n)
 		for command, mark := range map[string]string{
@@ -46,10 +46,10 @@ func testCommandsAgreeOnJobWithoutMachines(t *testing.T) {
 
 func TestKnownFailureIsShown(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) {
-		s.Known = &saltpeter.KnownFailure{Actor: "mira", Remark: "disk is ordered", Millis: n.Now().UnixMilli()}
+	n.AddJob("dump", func(s *model.JobStatus) {
+		s.Known = &model.KnownFailure{Actor: "mira", Remark: "disk is ordered", Millis: n.Now().UnixMilli()}
 	})
-	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
+	addFinishedRun(n, "dump", time.Hour, model.Failed, "")
 	addr := serve(t, n)
 	for command, want := range map[string]string{
 		"jobs":             `failed on 1 of 1 \(known\), disk is ordered`,
@@ -71,10 +71,10 @@ func testFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-2*time.Hour), "db08")
-	n.FinishTarget(first.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(first.Num, 0, model.Failed, 1)
 	rerun := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
 	n.MakePartial(rerun.Num)
-	n.FinishTarget(rerun.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(rerun.Num, 0, model.Failed, 1)
 
 	assertCommandPrints(t, n, "jobs", 0, "still fails on db07, db08")
 	assertCommandPrints(t, n, "why dump", 0, "it is failing on db07, db08")
@@ -85,15 +85,15 @@ func TestKilledMachineIsNoEarlierFailure(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07", "db08")
-	n.FinishTarget(run.Num, 0, saltpeter.Killed, 0)
-	n.FinishTarget(run.Num, 1, saltpeter.Failed, 1)
+	n.FinishTarget(run.Num, 0, model.Killed, 0)
+	n.FinishTarget(run.Num, 1, model.Failed, 1)
 	if out := assertCommandPrints(t, n, "why dump", 0, "db07"); strings.Contains(out, "earlier") {
 		t.Errorf("the job's only run is reported with earlier failures:\n%s", out)
 	}
 }
 
 func TestBusyMachinesAreNoTargetingProblem(t *testing.T) {
-	run := api.Run{State: saltpeter.RunNoTargets.String(), Counts: map[string]int{saltpeter.Overlapping.String(): 2}}
+	run := api.Run{State: model.RunNoTargets.String(), Counts: map[string]int{model.Overlapping.String(): 2}}
 	if isTargetingProblem(&run) {
 		t.Error("a run whose machines were all busy is blamed on the job's targets")
 	}
@@ -102,13 +102,13 @@ func TestBusyMachinesAreNoTargetingProblem(t *testing.T) {
 func TestFailedLogsSkipRunsThatHideTheFailure(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
-	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "disk full\n")
+	addFinishedRun(n, "dump", time.Hour, model.Failed, "disk full\n")
 	typo := n.AddRun("dump", n.Now().Add(-30*time.Minute))
-	n.EndRun(typo.Num, saltpeter.RunNoTargets, "no machine matched")
+	n.EndRun(typo.Num, model.RunNoTargets, "no machine matched")
 	assertCommandPrints(t, n, "logs dump --failed", 0, "disk full")
 	assertCommandPrints(t, n, "logs dump --failed -m db07", 0, "disk full")
 
-	addFinishedRun(n, "dump", time.Minute, saltpeter.OK, "")
+	addFinishedRun(n, "dump", time.Minute, model.OK, "")
 	got := assertCommandPrints(t, n, "logs dump --failed", 0, "the last failure was 1h ago; see: spctl logs dump_")
 	if strings.Contains(got, "disk full") {
 		t.Errorf("a job that has recovered shows its old failure:\n%s", got)
@@ -124,7 +124,7 @@ func testExitCodeOfSignalIsExplained(t *testing.T) {
 	n.AddJob("dump", nil)
 	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
 	n.AppendOutput(run.Num, 0, []byte("Killed\n"))
-	n.FinishTarget(run.Num, 0, saltpeter.Failed, 137)
+	n.FinishTarget(run.Num, 0, model.Failed, 137)
 	for _, command := range []string{"why dump", "report", "runs machines " + run.ID} {
 		assertCommandPrints(t, n, command, 0, "probably SIGKILL, often out of memory")
 	}
@@ -134,8 +134,8 @@ func TestDurationExcludesWaitToStart(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+	n.FinishTarget(run.Num, 0, model.OK, 0)
+	n.UpdateRun(run.Num, func(r *model.Run) {
 		r.StartedMillis = r.ClaimedMillis + 180_000
 		r.EndedMillis = r.StartedMillis + 42_000
 	})
@@ -155,8 +155,8 @@ func TestJobsListsSlowerJobs(t *testing.T) {
 				duration = time.Minute
 			}
 			r := n.AddRun(job, start, "db07")
-			finishRunAt(n, r, saltpeter.OK, "", start.Add(duration))
-			n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+			finishRunAt(n, r, model.OK, "", start.Add(duration))
+			n.UpdateRun(r.Num, func(r *model.Run) {
 				r.StartedMillis = start.UnixMilli()
 				r.EndedMillis = start.Add(duration).UnixMilli()
 			})
@@ -178,12 +178,12 @@ func testReportNamesMachineThatStillFails(t *testing.T) {
 		r := n.AddRun("dump", n.Now().Add(-time.Hour), []string{"app-01", "app-02"}[:len(messages)]...)
 		for i, message := range messages {
 			n.AppendOutput(r.Num, i, []byte(message))
-			n.FinishTarget(r.Num, i, saltpeter.Failed, 1)
+			n.FinishTarget(r.Num, i, model.Failed, 1)
 		}
 	}
 	rerun := n.AddRun("dump", n.Now().Add(-time.Minute), "app-01")
-	n.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"app-01"} })
-	n.FinishTarget(rerun.Num, 0, saltpeter.OK, 0)
+	n.UpdateRun(rerun.Num, func(r *model.Run) { r.Machines = []string{"app-01"} })
+	n.FinishTarget(rerun.Num, 0, model.OK, 0)
 	assertMatches(t, assertCommandPrints(t, n, "report", 0, "app-02: no table (and 1 other message)\n"),
 		"app-01: no route; no longer failing on app-01")
 	assertCommandPrints(t, n, "jobs show dump", 0, ", but only on 1 machine")
@@ -193,15 +193,15 @@ func TestLongResultKeepsJobsAligned(t *testing.T) {
 	n := apitest.New()
 	for _, job := range []string{"a", "b"} {
 		n.AddJob(job, nil)
-		addFinishedRun(n, job, time.Hour, saltpeter.Failed, "")
+		addFinishedRun(n, job, time.Hour, model.Failed, "")
 	}
 	n.AddJob("dump", nil)
 	failed := n.AddRun("dump", n.Now().Add(-time.Hour), "app-02.example.com", "app-03.example.com")
-	n.FinishTarget(failed.Num, 0, saltpeter.Failed, 1)
-	n.FinishTarget(failed.Num, 1, saltpeter.Failed, 1)
+	n.FinishTarget(failed.Num, 0, model.Failed, 1)
+	n.FinishTarget(failed.Num, 1, model.Failed, 1)
 	elsewhere := n.AddRun("dump", n.Now().Add(-time.Minute), "db07")
 	n.MakePartial(elsewhere.Num)
-	n.FinishTarget(elsewhere.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(elsewhere.Num, 0, model.OK, 0)
 	_, out, _ := runOnTerminal(t, n, "", "jobs", "--failing")
 	assertMatches(t, out, `\n    still fails on app-02.example.com, app-03.example.com\n`)
 	for line := range strings.Lines(out) {
@@ -220,15 +220,15 @@ func testRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
 	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
 	n.AppendOutput(first.Num, 0, []byte("error: disk full\n"))
-	n.FinishTarget(first.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(first.Num, 0, model.Failed, 1)
 	retry := n.AddRun("dump", n.Now().Add(-time.Minute), "db07")
-	n.FinishTarget(retry.Num, 0, saltpeter.NotStarted, 254)
-	n.UpdateTarget(retry.Num, 0, func(t *saltpeter.Target) { t.Text = "maintenance" })
-	n.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{First: first.ID, Next: retry.ID} })
-	n.UpdateRun(retry.Num, func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseRetry
+	n.FinishTarget(retry.Num, 0, model.NotStarted, 254)
+	n.UpdateTarget(retry.Num, 0, func(t *model.Target) { t.Text = "maintenance" })
+	n.UpdateRun(first.Num, func(r *model.Run) { r.Attempt = &model.Attempt{First: first.ID, Next: retry.ID} })
+	n.UpdateRun(retry.Num, func(r *model.Run) {
+		r.Cause = model.CauseRetry
 		r.Parent = first.ID
-		r.Attempt = &saltpeter.Attempt{First: first.ID, Number: 1}
+		r.Attempt = &model.Attempt{First: first.ID, Number: 1}
 	})
 	for _, command := range []string{"why dump", "report"} {
 		assertCommandPrints(t, n, command, 0, "error: disk full (not retried: maintenance)")
@@ -237,25 +237,25 @@ func testRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
 
 func TestReportPutsOpenFailureFirst(t *testing.T) {
 	for name, test := range map[string]struct {
-		target   saltpeter.TargetState
-		reason   saltpeter.EndReason
-		runState saltpeter.RunState
+		target   model.TargetState
+		reason   model.EndReason
+		runState model.RunState
 	}{
-		"mistyped machine":      {saltpeter.NotStarted, saltpeter.ReasonNotMatched, saltpeter.RunFailed},
-		"killed run":            {saltpeter.Killed, 0, saltpeter.RunKilled},
-		"failure in killed run": {saltpeter.Failed, 0, saltpeter.RunKilled},
+		"mistyped machine":      {model.NotStarted, model.ReasonNotMatched, model.RunFailed},
+		"killed run":            {model.Killed, 0, model.RunKilled},
+		"failure in killed run": {model.Failed, 0, model.RunKilled},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := apitest.New()
 				n.AddJob("dep", nil)
-				addFinishedRun(n, "dep", 3*time.Hour, saltpeter.Failed, "disk full")
+				addFinishedRun(n, "dep", 3*time.Hour, model.Failed, "disk full")
 				r := n.AddRun("dep", n.Now().Add(-time.Hour), "web-01", "db-01")
 				n.MakePartial(r.Num)
-				n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+				n.FinishTarget(r.Num, 0, model.OK, 0)
 				n.FinishTarget(r.Num, 1, test.target, 1)
-				n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) { t.EndReason = test.reason })
-				n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.State = test.runState })
+				n.UpdateTarget(r.Num, 1, func(t *model.Target) { t.EndReason = test.reason })
+				n.UpdateRun(r.Num, func(r *model.Run) { r.State = test.runState })
 				got := assertCommandPrints(t, n, "report", 0, "db07: disk full\n")
 				assertMatches(t, got, `MESSAGE\ndep .*db07: disk full\ndep `)
 				if strings.Contains(got, "no longer") || strings.Contains(got, "still failing on") {
@@ -277,8 +277,8 @@ func TestRetryIsNotAttributedToSchedule(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	retry := n.AddRun("dump", n.Now(), "db07")
-	n.UpdateRun(retry.Num, func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseRetry
+	n.UpdateRun(retry.Num, func(r *model.Run) {
+		r.Cause = model.CauseRetry
 		r.Parent = "dump_1"
 	})
 	assertMatches(t, assertCommandPrints(t, n, "runs show "+retry.ID, 0, "By"), `^By +automatic retry of dump_1 `)
@@ -288,7 +288,7 @@ func TestKnownSucceedsAfterRunThatWasOnlyKilled(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	n.AddJob("fine", nil)
-	addFinishedRun(n, "fine", time.Hour, saltpeter.OK, "")
+	addFinishedRun(n, "fine", time.Hour, model.OK, "")
 	run := n.AddRun("dump", n.Now(), "db07")
 
 	assertCommandPrints(t, n, "kill --yes "+run.ID, 0, run.ID)

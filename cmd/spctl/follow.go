@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/sets"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // To follow a run is to print its progress while it happens. One goroutine polls the node for changes to the run, and
@@ -289,12 +289,12 @@ func (c *cli) backOffOnTransientError(ctx context.Context, err error, lastRespon
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		// --timeout has expired. Don't return err, which would blame the node for not answering a long poll.
-		return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("raise --timeout, or leave it out")
+		return model.Errorf(model.CodeTimeout, "gave up waiting").WithHint("raise --timeout, or leave it out")
 	}
 
 	// Try again after a transient error, unless all requests have failed for too long.
-	code := saltpeter.CodeOf(err)
-	transient := code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader
+	code := model.CodeOf(err)
+	transient := code == model.CodeUnavailable || code == model.CodeNoLeader
 	if ctx.Err() != nil || !transient || c.now().Sub(*lastResponse) > followRetryTimeout {
 		return err
 	}

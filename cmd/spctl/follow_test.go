@@ -16,10 +16,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -48,7 +48,7 @@ func TestExecAndQuietStartShowOnlyResults(t *testing.T) {
 		n.StartTarget(1, 0)
 		n.AppendOutput(1, 0, []byte("up\n"))
 		await.True(t, "the output", func() bool { return strings.Contains(r.out.String(), "up") })
-		n.FinishTarget(1, 0, saltpeter.OK, 0)
+		n.FinishTarget(1, 0, model.OK, 0)
 		<-r.code
 		errs := r.errs.String()
 		if !strings.Contains(errs, "db07  ✓ ok") || strings.Contains(errs, "started") {
@@ -71,10 +71,10 @@ func TestStartFollow(t *testing.T) {
 	await.True(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
 	n.AppendOutput(1, 0, []byte("o\nlast"))
 	await.True(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
-	n.FinishTarget(1, 0, saltpeter.OK, 0)
+	n.FinishTarget(1, 0, model.OK, 0)
 	await.True(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
 	n.AppendOutput(1, 1, []byte("disk full\n"))
-	n.FinishTarget(1, 1, saltpeter.Failed, 28)
+	n.FinishTarget(1, 1, model.Failed, 28)
 	if code := <-r.code; code != exitFailed {
 		t.Errorf("exit %d, want %d", code, exitFailed)
 	}
@@ -102,7 +102,7 @@ func TestStartFollowSucceeds(t *testing.T) {
 		await.True(t, "the run", func() bool { return len(n.Actors()) == int(num) })
 		n.StartTarget(num, 0)
 		n.AppendOutput(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
-		n.FinishTarget(num, 0, saltpeter.OK, 0)
+		n.FinishTarget(num, 0, model.OK, 0)
 		if code := <-r.code; code != 0 {
 			t.Errorf("%s: exit %d, want 0: %s", format, code, &r.errs)
 		}
@@ -147,7 +147,7 @@ func TestStartFollowWithoutMachines(t *testing.T) {
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
 	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
-	n.EndRun(1, saltpeter.RunNoTargets, "nothing matched")
+	n.EndRun(1, model.RunNoTargets, "nothing matched")
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
 		t.Errorf("exit %d, want a failure that reports no-targets\n%s", code, &r.errs)
@@ -180,8 +180,8 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	n.StartTarget(1, 0)
 	n.AppendOutput(1, 0, []byte("one\n"))
 	await.True(t, "output", func() bool { return r.out.String() == "one\n" })
-	n.UpdateTarget(1, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.Lost
+	n.UpdateTarget(1, 0, func(t *model.Target) {
+		t.State = model.Lost
 		t.Code = 253
 		t.Presumed = true
 		t.Back = true
@@ -214,7 +214,7 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 		func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
 	run := n.AddRun("long", n.Now(), "m")
 	n.AppendOutput(run.Num, 0, []byte("one\n"))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\n" {
 		t.Errorf("exit %d, stdout %q; want exit 0 and the line \"one\"\n%s", code, &r.out, &r.errs)
 	}
@@ -232,7 +232,7 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	n.AppendOutput(run.Num, 0, []byte("one\n"))
 	await.True(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.AppendOutput(run.Num, 0, []byte("two\n"))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\ntwo\n" {
 		t.Errorf("exit %d, stdout %q; want exit 0 and the selected machine's two lines\n%s", code, &r.out, &r.errs)
 	}
@@ -241,7 +241,7 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 func TestLogsFollowFailedOmitsIgnoredMachine(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	run := n.AddRunIgnoringMachine("j", saltpeter.Failed)
+	run := n.AddRunIgnoringMachine("j", model.Failed)
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", run.ID, "-f", "--failed", "-o", "json")
 	if code != 0 || !strings.Contains(out, "web-1") || strings.Contains(out, "web-2") {
 		t.Errorf("exit %d, want 0 and only the failed machine web-1\n%s%s", code, out, errs)
@@ -292,7 +292,7 @@ func TestLogsRaw(t *testing.T) {
 		want.Write(chunk)
 		n.AppendOutput(run.Num, 0, chunk)
 	}
-	n.FinishTarget(run.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(run.Num, 0, model.Failed, 1)
 	if code := <-followed.code; code != 0 {
 		t.Errorf("logs -f of a failed run: exit %d, want 0: %s", code, &followed.errs)
 	}
@@ -323,9 +323,9 @@ func TestLogsJSON(t *testing.T) {
 			return len(joinChunks(t, followed.out.String(), machine)) == 100_000
 		})
 		n.AppendOutput(run.Num, i, []byte(want[machine][100_000:]))
-		n.FinishTarget(run.Num, i, saltpeter.OK, 0)
+		n.FinishTarget(run.Num, i, model.OK, 0)
 	}
-	n.FinishTarget(run.Num, 2, saltpeter.Unreachable, 255)
+	n.FinishTarget(run.Num, 2, model.Unreachable, 255)
 	if code := <-followed.code; code != 0 {
 		t.Errorf("exit %d, want 0: %s", code, &followed.errs)
 	}
@@ -381,7 +381,7 @@ func TestFollowManyMachines(t *testing.T) {
 		for j := range lines {
 			n.AppendOutput(run.Num, i, fmt.Appendf(nil, "line %d\n", j))
 		}
-		n.FinishTarget(run.Num, i, saltpeter.OK, 0)
+		n.FinishTarget(run.Num, i, model.OK, 0)
 	}
 	if code := <-r.code; code != 0 {
 		t.Fatalf("exit %d, want 0: %s", code, &r.errs)
@@ -421,7 +421,7 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	for i := maxLiveStreams; i < len(names); i++ {
 		n.StartTarget(1, i)
 		n.AppendOutput(1, i, []byte("broken\n"))
-		n.FinishTarget(1, i, saltpeter.Failed, 3)
+		n.FinishTarget(1, i, model.Failed, 3)
 	}
 	await.True(t, "the failures", func() bool {
 		return strings.Count(r.errs.String(), "✗ failed 3") == 20 && strings.Count(r.out.String(), "broken\n") == 20
@@ -438,12 +438,12 @@ func testFollowRetriesWithoutLeader(t *testing.T) {
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "-f", "-m", "m")
 	await.True(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader"))
 	n.StartTarget(1, 0)
 	await.True(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
 	n.InjectError(nil)
 	n.AppendOutput(1, 0, []byte("there\n"))
-	n.FinishTarget(1, 0, saltpeter.OK, 0)
+	n.FinishTarget(1, 0, model.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "there\n" {
 		t.Errorf("exit %d, stdout %q; want exit 0 and the line \"there\"\n%s", code, &r.out, &r.errs)
 	}
@@ -455,7 +455,7 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	n.AppendOutput(run.Num, 0, bytes.Repeat([]byte("line\n"), 50_000))
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, model.OK, 0)
 	var both syncBuffer
 	c := &cli{
 		processEnv: processEnv{
@@ -482,8 +482,8 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 // Without a leader, a node answers from its own state. In that state, the failed run may not have ended yet.
 func TestAwaitRetryIgnoresOutdatedRun(t *testing.T) {
 	responses := []api.Run{
-		{ID: "j_1", State: saltpeter.RunRunning.String()},
-		{ID: "j_1", State: saltpeter.RunFailed.String(), Retry: &api.Attempt{Next: "j_2"}},
+		{ID: "j_1", State: model.RunRunning.String()},
+		{ID: "j_1", State: model.RunFailed.String(), Retry: &api.Attempt{Next: "j_2"}},
 	}
 	var requests atomic.Int32
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -502,7 +502,7 @@ func TestAwaitRetryIgnoresOutdatedRun(t *testing.T) {
 	}
 	defer cl.Close()
 
-	failed := api.Run{ID: "j_1", State: saltpeter.RunFailed.String(), Retry: &api.Attempt{At: 1}}
+	failed := api.Run{ID: "j_1", State: model.RunFailed.String(), Retry: &api.Attempt{At: 1}}
 	run, err := c.awaitRetry(t.Context(), cl, client.Answer[api.Run]{Value: failed})
 	if err != nil || run.Value.Retry == nil || run.Value.Retry.Next != "j_2" {
 		t.Errorf("got %+v, %v, want the run with its retry j_2", run.Value, err)
@@ -513,6 +513,6 @@ func TestStreamLimitDoesNotHideThatRunStarted(t *testing.T) {
 	var errs strings.Builder
 	c := &cli{}
 	c.errOut = &errs
-	_ = c.warnIfRunContinues("j_1", saltpeter.Errorf(saltpeter.CodeTooMany, "too many open streams"))
+	_ = c.warnIfRunContinues("j_1", model.Errorf(model.CodeTooMany, "too many open streams"))
 	assertMatches(t, errs.String(), "the run has started.*spctl runs show j_1")
 }

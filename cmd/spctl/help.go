@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/docs"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // helpCommand returns the command "spctl help", which prints a command's help or a page of the manual. The manual is

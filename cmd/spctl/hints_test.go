@@ -7,8 +7,8 @@ import (
 
 	"mvdan.cc/sh/v3/shell"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var suggestedCommand = regexp.MustCompile(`(?m): spctl (.*)$`)
@@ -18,7 +18,7 @@ func TestHintsWorkForAwkwardJobNames(t *testing.T) {
 	for _, job := range []string{"-old-backup", "--help", "-it's $(odd)", "machines"} {
 		n := apitest.New()
 		n.AddJob(job, nil)
-		n.UpdateTarget(n.AddRun(job, n.Now(), "db07").Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
+		n.UpdateTarget(n.AddRun(job, n.Now(), "db07").Num, 0, func(t *model.Target) { t.State = model.Failed })
 		addr := serve(t, n)
 		var output string
 		for _, args := range [][]string{

@@ -6,18 +6,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // fetchHistoryStart returns the time at which a job's stored run history begins. If job is "", it covers all jobs. It
 // returns 0 if there is no history, or if the node is too old to report the time.
 func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
 	// The time comes with every count of runs. Count those in a rare state, so that the node has little to do.
-	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()}))
+	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": model.RunClaimed.String()}))
 	if isNotFound(err) {
 		return 0, nil
 	}
@@ -63,7 +63,7 @@ func checkJobIsKnown(ctx context.Context, cl *client.Client, job string) error {
 // checkJobFilter returns a not-found error if the --job flag names an unknown job. A job is known if it is in the
 // configuration or has runs. Empty values, lists and patterns are always accepted.
 func checkJobFilter(ctx context.Context, cl *client.Client, filter string) error {
-	if filter == "" || saltpeter.IsPattern(filter) || strings.Contains(filter, ",") {
+	if filter == "" || model.IsPattern(filter) || strings.Contains(filter, ",") {
 		return nil
 	}
 	return checkJobIsKnown(ctx, cl, filter)

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertCommandPrints runs a command line, and checks its exit code and that it prints want to either stream.
@@ -24,9 +24,9 @@ func newNodeWithFailedDump() *apitest.Node {
 	n := apitest.New()
 	n.AddJob("dump", nil)
 	r := n.AddRun("dump", n.Now().Add(-time.Hour), "db-07.example.net")
-	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Actor, r.Cause = "root", saltpeter.CauseManual })
+	n.UpdateRun(r.Num, func(r *model.Run) { r.Actor, r.Cause = "root", model.CauseManual })
 	n.AppendOutput(r.Num, 0, []byte("access denied\n"))
-	n.UpdateTarget(r.Num, 0, func(t *saltpeter.Target) { t.State, t.Code = saltpeter.Failed, 2 })
+	n.UpdateTarget(r.Num, 0, func(t *model.Target) { t.State, t.Code = model.Failed, 2 })
 	return n
 }
 
@@ -61,7 +61,7 @@ func testMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
 func TestRunsWarnsOfJobsWithShorterHistory(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("daily", nil)
-	n.AddJob("frequent", func(s *saltpeter.JobStatus) { s.Trimmed = true })
+	n.AddJob("frequent", func(s *model.JobStatus) { s.Trimmed = true })
 	n.AddRun("daily", n.Now().Add(-5*time.Hour), "db1")
 	n.AddRun("frequent", n.Now().Add(-time.Hour), "db1")
 	assertCommandPrints(t, n, "runs --since 3h", 0, "older runs may be missing for 1 job with")

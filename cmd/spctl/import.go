@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/fileutil"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) importCommand() *cobra.Command {
@@ -133,7 +133,7 @@ func encodeImportedJobs(dir string, jobs []crontab.Job) (files []config.File, _ 
 	existing, _ := config.ReadDir(dir) // their settings apply to the new jobs; their errors don't concern the import
 	for _, p := range config.Parse(append(existing, files...)).CheckAlone().Problems {
 		if p.Level == config.LevelError && jobsByFile[p.File] != nil {
-			return nil, saltpeter.Errorf(saltpeter.CodeConfig, "nothing was written, because of %s", p)
+			return nil, model.Errorf(model.CodeConfig, "nothing was written, because of %s", p)
 		}
 	}
 	return files, nil

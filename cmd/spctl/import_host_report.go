@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A host report describes a machine's cron setup. A shell script prints it, on this host or on a Salt minion:
@@ -125,7 +125,7 @@ func (im *crontabImportOptions) parseHostReport(machine, text string) (result ho
 	}
 
 	if !hasZone {
-		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent no crontabs: %.200s",
+		return result, model.Errorf(model.CodeUnavailable, "%s sent no crontabs: %.200s",
 			machine, strings.TrimSpace(text))
 	}
 	return result, nil
@@ -144,7 +144,7 @@ func parseHostStatLine(line string) *crontab.FileAttributes {
 // remaining fields are its content. Both are in base64.
 func parseHostCrontabLine(machine string, fields []string) (crontab.Source, error) {
 	if len(fields) == 0 {
-		err := saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name", machine)
+		err := model.Errorf(model.CodeUnavailable, "%s sent a crontab without its name", machine)
 		return crontab.Source{}, err.WithHint("is base64 installed there?")
 	}
 	path, err := base64.StdEncoding.DecodeString(fields[0])

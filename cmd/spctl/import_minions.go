@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxImportBytes limits how much spctl reads from a file of Salt schedules, or from a program that collects
@@ -38,7 +38,7 @@ func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[
 		return nil, err
 	}
 	if len(matched) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt which minions match %q: %.300s",
+		return nil, model.Errorf(model.CodeUnavailable, "ask Salt which minions match %q: %.300s",
 			f.minions, output)
 	}
 	for _, minion := range matched {
@@ -79,18 +79,18 @@ func saltCommandError(err error, stderr string) error {
 	const alternative = "; or fetch the files yourself and pass them as arguments"
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v", err).
+		return model.Errorf(model.CodeUnavailable, "ask Salt: %v", err).
 			WithHint("--minions needs the salt command, so run it on a Salt master" + alternative)
 	// The salt command reports this cause only as text.
 	case strings.Contains(stderr, "master is not responding"), strings.Contains(stderr, "Is master running?"):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: the master is not responding").
+		return model.Errorf(model.CodeUnavailable, "ask Salt: the master is not responding").
 			WithHint("check that salt-master is running" + alternative)
 	}
 
 	if strings.Contains(stderr, `  File "`) { // a Python traceback ends with its cause
 		stderr = stderr[strings.LastIndexByte(stderr, '\n')+1:]
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s", err, stderr).
+	return model.Errorf(model.CodeUnavailable, "ask Salt: %v: %.300s", err, stderr).
 		WithHint("check that salt '*' test.ping works for this user" + alternative)
 }
 

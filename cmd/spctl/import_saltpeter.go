@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // upcomingStartsShown is how many upcoming start times the command "spctl import saltpeter" prints for each job.
@@ -26,10 +26,10 @@ const (
 
 // jobCompatibility says whether a job behaves the same in this version as it did in the older Python Saltpeter.
 type jobCompatibility struct {
-	Name    string              `json:"name"`
-	Verdict string              `json:"verdict"` // one of the verdict constants
-	Why     []saltpeter.Problem `json:"why"`     // the problems behind the verdict
-	Next    []time.Time         `json:"next"`    // the job's next scheduled times
+	Name    string          `json:"name"`
+	Verdict string          `json:"verdict"` // one of the verdict constants
+	Why     []model.Problem `json:"why"`     // the problems behind the verdict
+	Next    []time.Time     `json:"next"`    // the job's next scheduled times
 }
 
 func (c *cli) importSaltpeterCommand() *cobra.Command {
@@ -61,13 +61,13 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 // scheduler. It returns the jobs sorted by name. otherProblems holds the problems that don't belong to a job.
 func (c *cli) classifyJobCompatibility(
 	result *config.Result,
-) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+) (jobs []jobCompatibility, otherProblems []model.Problem) {
 	// Begin with the best verdict for every job that could be loaded. The slices are not nil, so that JSON shows [].
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,
 			Verdict: verdictAsBefore,
-			Why:     []saltpeter.Problem{},
+			Why:     []model.Problem{},
 			Next:    cronexpr.CompileCached(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
 		})
 	}
@@ -75,14 +75,14 @@ func (c *cli) classifyJobCompatibility(
 		jobs = append(jobs, jobCompatibility{
 			Name:    name,
 			Verdict: verdictRefused,
-			Why:     []saltpeter.Problem{},
+			Why:     []model.Problem{},
 			Next:    []time.Time{},
 		})
 	}
 	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
 
 	// Assign each problem to its job, which may change the verdict.
-	otherProblems = []saltpeter.Problem{}
+	otherProblems = []model.Problem{}
 	for _, p := range slices.Concat(result.Problems, result.RunnerNotes) {
 		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return isProblemUnder(p, j.Name) })
 		if i < 0 {
@@ -99,7 +99,7 @@ func (c *cli) classifyJobCompatibility(
 	return jobs, otherProblems
 }
 
-func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []model.Problem) {
 	colors := map[string]string{verdictAsBefore: green, verdictDifferent: yellow, verdictRefused: red}
 	counts := map[string]int{}
 	var b strings.Builder

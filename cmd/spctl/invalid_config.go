@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // describeInvalidConfig returns the lines of a warning if the node's configuration files have errors. The second line
@@ -20,14 +20,14 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	if err != nil || status.Value.Config.Source == api.SourcePushed {
 		return nil
 	}
-	errs := slices.DeleteFunc(slices.Clone(status.Value.Config.Problems), func(p saltpeter.Problem) bool {
+	errs := slices.DeleteFunc(slices.Clone(status.Value.Config.Problems), func(p model.Problem) bool {
 		return p.Level != config.LevelError
 	})
 	if status.Value.Config.Valid || len(errs) == 0 {
 		return nil
 	}
 
-	isAboutJob := func(p saltpeter.Problem) bool { return isProblemUnder(p, job) }
+	isAboutJob := func(p model.Problem) bool { return isProblemUnder(p, job) }
 	problem := errs[0]
 	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
 		problem = errs[i]
@@ -49,7 +49,7 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 }
 
 // isProblemUnder reports whether p is about the given path or a key below it, such as "backup.retry" for "backup".
-func isProblemUnder(p saltpeter.Problem, path string) bool {
+func isProblemUnder(p model.Problem, path string) bool {
 	return strings.HasPrefix(p.Path+".", path+".")
 }
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestWhyQuotesWarningsAboutJob(t *testing.T) {
@@ -47,7 +47,7 @@ func TestWhyAndStatusReportThatErrorsKeepMaintenanceOn(t *testing.T) {
 	const message = "maintenance from the files lasts until their errors are fixed"
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []saltpeter.Problem{
+		s.Problems = []model.Problem{
 			{File: "/etc/saltpeter", Path: "saltpeter_maintenance", Level: config.LevelWarning, Message: message},
 			{File: "x.yaml", Line: 1, Level: config.LevelError, Message: "is neither a job nor a section"},
 		}

@@ -5,10 +5,10 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxOutdatedRunsListed is the maximum number of runs listed in a warning about edited or removed jobs.
@@ -24,7 +24,7 @@ func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShow
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 
-	unfinished := saltpeter.RunClaimed.String() + "," + saltpeter.RunRunning.String()
+	unfinished := model.RunClaimed.String() + "," + model.RunRunning.String()
 	query := buildQuery(map[string]string{"job": job, "state": unfinished})
 	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func editJob(n *apitest.Node, job string) {
-	n.AddJob(job, func(s *saltpeter.JobStatus) { s.Digest = saltpeter.DigestOf([]byte("edited")) })
+	n.AddJob(job, func(s *model.JobStatus) { s.Digest = model.DigestOf([]byte("edited")) })
 }
 
 func TestUnfinishedRunOfChangedJobGetsWarning(t *testing.T) {
@@ -32,7 +32,7 @@ func TestUnfinishedRunOfChangedJobGetsWarning(t *testing.T) {
 	assertCommandPrints(t, n, "config reload", 0, removedWarning+removed.ID)
 	assertCommandPrints(t, n, "why gone", 0, removedWarning+removed.ID)
 
-	addFinishedRun(n, "deploy", time.Minute, saltpeter.OK, "")
+	addFinishedRun(n, "deploy", time.Minute, model.OK, "")
 	assertCommandPrints(t, n, "why deploy", 0, "edited"+warning+edited.ID)
 }
 
@@ -41,9 +41,9 @@ func TestPendingRetryOfChangedJob(t *testing.T) {
 	n.AddJob("deploy", nil)
 	for _, job := range []string{"deploy", "gone"} {
 		r := n.AddRun(job, n.Now().Add(-time.Hour), "web1")
-		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) {
-			r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
+		n.FinishTarget(r.Num, 0, model.Failed, 1)
+		n.UpdateRun(r.Num, func(r *model.Run) {
+			r.Attempt = &model.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
 		})
 	}
 	editJob(n, "deploy")
@@ -63,7 +63,7 @@ func TestWaitingRunOfRemovedJob(t *testing.T) {
 			t.Errorf("the run will be dropped, but %s printed:\n%s", command, got)
 		}
 	}
-	n.UpdateRun(waiting.Num, func(r *saltpeter.Run) { r.Splay = &saltpeter.SplayProgress{NextMillis: 1} })
+	n.UpdateRun(waiting.Num, func(r *model.Run) { r.Splay = &model.SplayProgress{NextMillis: 1} })
 	got := assertCommandPrints(t, n, "why gone", 0, "the running commands continue")
 	if strings.Contains(got, "dropped") {
 		t.Errorf("a run that waits for its splay delay may still start, but why printed:\n%s", got)
@@ -74,12 +74,12 @@ func TestRetryOfPausedJobIsNotPromised(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("deploy", nil)
 	r := n.AddRun("deploy", n.Now().Add(-time.Hour), "web1")
-	n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
-	n.UpdateRun(r.Num, func(r *saltpeter.Run) {
-		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
+	n.FinishTarget(r.Num, 0, model.Failed, 1)
+	n.UpdateRun(r.Num, func(r *model.Run) {
+		r.Attempt = &model.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
 	})
-	pause := saltpeter.Window{
-		Scope: saltpeter.ScopeJob, Name: "deploy", Pause: true, FromMillis: 1,
+	pause := model.Window{
+		Scope: model.ScopeJob, Name: "deploy", Pause: true, FromMillis: 1,
 		UntilMillis: n.Now().Add(time.Minute).UnixMilli(),
 	}
 	n.AddWindow(pause)

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestCommandsShowOpenProblems(t *testing.T) {
@@ -57,7 +57,7 @@ func TestCommandsShowOpenProblems(t *testing.T) {
 func TestKillIsNotAdvisedAfterBlockingRunHasEnded(t *testing.T) {
 	n := apitest.New()
 	hung := n.AddJobsWithProblems()
-	n.FinishTarget(hung.Num, 0, saltpeter.Killed, 143)
+	n.FinishTarget(hung.Num, 0, model.Killed, 143)
 
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "jobs", "show", "hung")
 
@@ -112,18 +112,18 @@ func TestKnownRefusesInvalidFlags(t *testing.T) {
 func TestNotifyDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	for _, test := range []struct {
 		want   string
-		report saltpeter.ProblemReport
+		report model.ProblemReport
 	}{
-		{"failed", saltpeter.ProblemReport{}},
-		{"update", saltpeter.ProblemReport{Update: true}},
-		{"unsteady", saltpeter.ProblemReport{Unsteady: true}},
+		{"failed", model.ProblemReport{}},
+		{"update", model.ProblemReport{Update: true}},
+		{"unsteady", model.ProblemReport{Unsteady: true}},
 	} {
 		t.Run(test.want, func(t *testing.T) {
 			n := apitest.New()
-			n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "dba"}} })
-			n.SetReaders(saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("dba"), Next: 2})
-			n.SetAlerts(nil, saltpeter.Event{
-				Seq: 1, Type: saltpeter.EventAlertRaised, State: "failed", Job: "dump", Millis: n.Now().UnixMilli(),
+			n.Configure(func(s *model.Settings) { s.Channels = []model.Channel{{Name: "dba"}} })
+			n.SetReaders(model.FeedReader{Name: model.ReaderOfChannel("dba"), Next: 2})
+			n.SetAlerts(nil, model.Event{
+				Seq: 1, Type: model.EventAlertRaised, State: "failed", Job: "dump", Millis: n.Now().UnixMilli(),
 				Channels: []string{"dba", "removed"}, Report: &test.report,
 			})
 
@@ -143,7 +143,7 @@ func TestWhyAdvisesNoRerunDuringRerun(t *testing.T) {
 	n := apitest.New()
 	n.AddJobsWithProblems()
 	rerun := n.AddRun("killed", n.Now(), "web1", "web2")
-	n.FinishTarget(rerun.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(rerun.Num, 0, model.OK, 0)
 
 	out := assertCommandPrints(t, n, "why killed", 0, "until that run ends, it counts as failing on web1")
 
@@ -154,8 +154,8 @@ func TestWhyAdvisesNoRerunDuringRerun(t *testing.T) {
 
 func TestJobsShowsRetryBehindNewerRun(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(j *saltpeter.JobStatus) { j.AwaitsRetry = true })
-	n.FinishTarget(n.AddRun("dump", n.Now(), "web1").Num, 0, saltpeter.OK, 0)
+	n.AddJob("dump", func(j *model.JobStatus) { j.AwaitsRetry = true })
+	n.FinishTarget(n.AddRun("dump", n.Now(), "web1").Num, 0, model.OK, 0)
 
 	assertCommandPrints(t, n, "jobs", 0, "ok on 1, an older run waits for its retry")
 }

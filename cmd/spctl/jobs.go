@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) jobsCommand() *cobra.Command {
@@ -243,9 +243,9 @@ func parametersLine(j *api.Job) string {
 func waitPolicyLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {
-	case saltpeter.QueueWait:
+	case model.QueueWait:
 		parts = append(parts, "for the previous run to finish")
-	case saltpeter.QueueReplace:
+	case model.QueueReplace:
 		parts = append(parts, "for the previous run to be killed")
 	}
 	if j.StartWithin > 0 {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // jobFilter selects the jobs that spctl jobs lists.

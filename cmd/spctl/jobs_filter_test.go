@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestJobsFilters(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Command = "pg_dump shop" })
-	n.AddJob("sync", func(s *saltpeter.JobStatus) { s.Job.Command = "rsync /srv/shop mirror:" })
-	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
-	addFinishedRun(n, "sync", time.Hour, saltpeter.OK, "")
+	n.AddJob("dump", func(s *model.JobStatus) { s.Job.Command = "pg_dump shop" })
+	n.AddJob("sync", func(s *model.JobStatus) { s.Job.Command = "rsync /srv/shop mirror:" })
+	addFinishedRun(n, "dump", time.Hour, model.Failed, "")
+	addFinishedRun(n, "sync", time.Hour, model.OK, "")
 	addr := serve(t, n)
 	listedJob := regexp.MustCompile(`(?m)^[a-z]+`)
 	for _, test := range []struct {
@@ -47,10 +47,10 @@ func TestTablesKeepResultsAt80Columns(t *testing.T) {
 	n := apitest.New()
 	n.AddJob(job, nil)
 	r := n.AddRun(job, n.Now().Add(-time.Hour), "a", "b", "c")
-	n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
-	n.FinishTarget(r.Num, 1, saltpeter.OK, 0)
-	n.FinishTarget(r.Num, 2, saltpeter.NotStarted, 0)
-	n.AddJob("verify", func(s *saltpeter.JobStatus) {
+	n.FinishTarget(r.Num, 0, model.Failed, 1)
+	n.FinishTarget(r.Num, 1, model.OK, 0)
+	n.FinishTarget(r.Num, 2, model.NotStarted, 0)
+	n.AddJob("verify", func(s *model.JobStatus) {
 		s.Job.After = job
 		s.Job.Schedule.Dom, s.Job.Schedule.Mon = "30", "2"
 	})

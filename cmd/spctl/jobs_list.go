@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 func (c *cli) showJobs(jobs []api.Job) {
@@ -95,7 +95,7 @@ func (c *cli) jobListRow(j *api.Job) []any {
 // isFailedRunOf reports whether r is the newest run of the given failure, and shows by its state that the job failed.
 // r may be nil.
 func isFailedRunOf(r *api.Run, failure *api.JobProblem) bool {
-	return r != nil && r.ID == failure.Run && r.Final() && r.State != saltpeter.RunKilled.String()
+	return r != nil && r.ID == failure.Run && r.Final() && r.State != model.RunKilled.String()
 }
 
 // hasFailuresFromOlderRuns reports whether the job has an unresolved failure that its newest run doesn't show. A
@@ -106,7 +106,7 @@ func hasFailuresFromOlderRuns(j *api.Job) bool {
 	}
 	// LastEnd is the finished run that represents the job's result. It can be older than the newest run.
 	resultIsOlder := j.LastRun.ID != j.LastEnd.ID
-	newestWasKilled := j.LastRun.State == saltpeter.RunKilled.String()
+	newestWasKilled := j.LastRun.State == model.RunKilled.String()
 	failsOnOtherMachines := len(j.FailsElsewhere) > 0 // machines that did not fail in LastEnd
 	return resultIsOlder || newestWasKilled || failsOnOtherMachines
 }

@@ -8,15 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The node filters jobs by name and description, so that it need not send all of them. An older node rejects the
 // parameter, and spctl then filters the jobs itself.
 func TestJobsFilterByName(t *testing.T) {
 	n := apitest.SampleNode()
-	n.AddJob("rotate_certs", func(j *saltpeter.JobStatus) { j.Job.Description = "Renews them.\nOwner: Security" })
+	n.AddJob("rotate_certs", func(j *model.JobStatus) { j.Job.Description = "Renews them.\nOwner: Security" })
 	target, err := url.Parse(serve(t, n))
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestJobsFilterByName(t *testing.T) {
 
 func TestJobDescriptionIsPrintedSafely(t *testing.T) {
 	n := apitest.SampleNode()
-	n.AddJob("payroll", func(j *saltpeter.JobStatus) { j.Job.Description = "Pays \x1b[31mall\n\nOwner: Treasury" })
+	n.AddJob("payroll", func(j *model.JobStatus) { j.Job.Description = "Pays \x1b[31mall\n\nOwner: Treasury" })
 	addr := serve(t, n)
 	for command, want := range map[string]string{
 		"jobs show payroll":    "\nAbout      Pays \uFFFD[31mall\n           Owner: Treasury\nGroup ",

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestKillByJobName(t *testing.T) {
@@ -33,10 +33,10 @@ func TestKillByJobName(t *testing.T) {
 		for _, job := range []string{"one", "two", "idle", "retried", "o*", "two_1795417440"} {
 			n.AddJob(job, nil)
 		}
-		addFinishedRun(n, "retried", time.Hour, saltpeter.Failed, "")
-		n.UpdateRun(1, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{RetryMillis: n.Now().UnixMilli()} })
-		addFinishedRun(n, "one", time.Hour, saltpeter.OK, "")
-		addFinishedRun(n, "idle", time.Hour, saltpeter.OK, "")
+		addFinishedRun(n, "retried", time.Hour, model.Failed, "")
+		n.UpdateRun(1, func(r *model.Run) { r.Attempt = &model.Attempt{RetryMillis: n.Now().UnixMilli()} })
+		addFinishedRun(n, "one", time.Hour, model.OK, "")
+		addFinishedRun(n, "idle", time.Hour, model.OK, "")
 		n.AddRun("one", n.Now(), "a", "b")
 		n.AddRun("two", n.Now().Add(-time.Minute), "a")
 		n.AddRun("two", n.Now(), "a")

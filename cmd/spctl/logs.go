@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // logFlags holds the flags of spctl logs.
@@ -213,7 +213,7 @@ func (c *cli) printOutputDropReason(run *api.Run) {
 
 // mayHaveStarted reports whether the command may have started on m, or may still start.
 func mayHaveStarted(m api.Machine) bool {
-	return m.State != saltpeter.NotStarted.String() && m.State != saltpeter.Unreachable.String()
+	return m.State != model.NotStarted.String() && m.State != model.Unreachable.String()
 }
 
 func rawFlagManyMachinesError(machines []api.Machine) error {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // findRunByIDOrJob returns the run with the ID runOrJob. If there is none, it returns the newest run of the job with
@@ -119,19 +119,19 @@ func fetchMachines(ctx context.Context, cl *client.Client, run string, names []s
 
 // isFailedState reports whether state is a machine's final result that is neither ok nor skipped.
 func isFailedState(state string) bool {
-	s, ok := saltpeter.ParseTargetState(state)
+	s, ok := model.ParseTargetState(state)
 	return ok && s.IsUnsuccessful()
 }
 
 // countsAsFailed is like isFailedState, but returns false for an unreachable machine that the run ignores. A run
 // ignores machines only once it has finished.
 func countsAsFailed(run *api.Run, m *api.Machine) bool {
-	isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
+	isIgnored := m.State == model.Unreachable.String() && run.Counts["ignored"] > 0
 	return isFailedState(m.State) && !isIgnored
 }
 
 // countFailedMachines returns the number of machines that have not succeeded. It ignores machines that don't count
 // toward the run's result.
 func countFailedMachines(r *api.Run) int {
-	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
+	return r.Counts["counted"] - r.Counts[model.OK.String()]
 }

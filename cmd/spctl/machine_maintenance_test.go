@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func addMachineMaintenance(n *apitest.Node, machine string, length time.Duration) {
-	n.AddWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeMachine, Name: machine, FromMillis: n.Now().UnixMilli(),
+	n.AddWindow(model.Window{
+		Scope: model.ScopeMachine, Name: machine, FromMillis: n.Now().UnixMilli(),
 		UntilMillis: n.Now().Add(length).UnixMilli(),
 	})
 }
@@ -29,13 +29,13 @@ func TestNextStartOfNewJobNamesMachineMaintenance(t *testing.T) {
 		{"nodegroup", "db1", "9", ""},
 	} {
 		n := apitest.New()
-		n.AddJob("dump", func(s *saltpeter.JobStatus) {
+		n.AddJob("dump", func(s *model.JobStatus) {
 			s.Job.Schedule.Hour = test.hour
 			s.Job.TargetType = test.targetType
 			s.Job.Targets = strings.Fields(test.targets)
 		})
 		for job, predecessor := range map[string]string{"load": "dump", "mail": "load"} {
-			n.AddJob(job, func(s *saltpeter.JobStatus) {
+			n.AddJob(job, func(s *model.JobStatus) {
 				s.Job.Schedule.Year = "2020"
 				s.Job.After = predecessor
 			})
@@ -56,7 +56,7 @@ func TestNextStartOfNewJobNamesMachineMaintenance(t *testing.T) {
 
 func TestWhyNamesMachineMaintenanceOfUnscheduledJob(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("load", func(s *saltpeter.JobStatus) {
+	n.AddJob("load", func(s *model.JobStatus) {
 		s.Job.Schedule.Year = "2020"
 		s.Job.Targets = []string{"db1"}
 	})

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) machinesCommand() *cobra.Command {
@@ -66,7 +66,7 @@ func (c *cli) rankFailingMachines(
 			return usageErrorf("the machines are given twice").WithHint("leave out %s or -m", shellQuote(text))
 		}
 		pattern := text
-		if !saltpeter.IsPattern(text) {
+		if !model.IsPattern(text) {
 			pattern = "*" + text + "*"
 		}
 		f.machines = []string{pattern}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maintenanceOnFlags holds the flags of spctl maintenance on, other than the scope.

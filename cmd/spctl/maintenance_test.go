@@ -4,15 +4,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMaintenanceAnnouncesDroppedRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("report", nil)
 	holder, waiting := n.AddRun("backup", n.Now(), "db-1"), n.AddRun("report", n.Now(), "db-1")
-	n.UpdateRun(waiting.Num, func(r *saltpeter.Run) { r.StartedMillis = 0 })
+	n.UpdateRun(waiting.Num, func(r *model.Run) { r.StartedMillis = 0 })
 	n.BlockOnResource(waiting, holder, "oracle")
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "maintenance", "on", "--job", "report", "--for", "1h")
 	if code != 0 || !strings.Contains(errs, "1 waiting run will be dropped") || strings.Contains(errs, "continues") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/docs"
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 func TestRenderManualPage(t *testing.T) {

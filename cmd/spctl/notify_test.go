@@ -6,23 +6,23 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newNotifyingNode returns a node with a job's notifications on two channels, one of which is down.
 func newNotifyingNode() *apitest.Node {
 	n := apitest.SampleNode()
 	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).UnixMilli() }
-	n.Configure(func(s *saltpeter.Settings) {
-		s.Channels = []saltpeter.Channel{
-			{Name: "chat", Kind: saltpeter.ChannelWebhook, URLFile: "/slack"},
-			{Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{"https://ops.example/secret"}},
+	n.Configure(func(s *model.Settings) {
+		s.Channels = []model.Channel{
+			{Name: "chat", Kind: model.ChannelWebhook, URLFile: "/slack"},
+			{Name: "ops", Kind: model.ChannelWebhook, URLs: []string{"https://ops.example/secret"}},
 		}
 	})
 	n.SetReaders(
-		saltpeter.FeedReader{
-			Name:    saltpeter.ReaderOfChannel("chat"),
+		model.FeedReader{
+			Name:    model.ReaderOfChannel("chat"),
 			Next:    5,
 			Problem: "hooks.slack.com does not answer: EOF",
 			Since:   at(time.Hour),
@@ -31,39 +31,39 @@ func newNotifyingNode() *apitest.Node {
 			NotTold: "3 4 ",
 			Dropped: 1,
 		},
-		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
+		model.FeedReader{Name: model.ReaderOfChannel("ops"), Next: 30},
 	)
 	both := []string{"chat", "ops"}
-	n.SetAlerts([]saltpeter.JobAlert{
+	n.SetAlerts([]model.JobAlert{
 		{
-			Alert: saltpeter.Alert{
-				Kind: saltpeter.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
+			Alert: model.Alert{
+				Kind: model.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
 			},
 			Job:   "backup_databases",
 			Group: "db",
 		},
 	},
-		saltpeter.Event{
+		model.Event{
 			Seq:      3,
 			Millis:   at(29 * time.Hour),
-			Type:     saltpeter.EventAlertRaised,
+			Type:     model.EventAlertRaised,
 			State:    "missed",
 			Job:      "backup_databases",
 			Channels: both,
 		},
-		saltpeter.Event{
+		model.Event{
 			Seq:      4,
 			Millis:   at(28 * time.Hour),
-			Type:     saltpeter.EventAlertEnded,
+			Type:     model.EventAlertEnded,
 			State:    "missed",
 			Job:      "backup_databases",
 			Run:      "backup_databases_1795313100",
 			Channels: both,
 		},
-		saltpeter.Event{
+		model.Event{
 			Seq:      9,
 			Millis:   at(4 * time.Hour),
-			Type:     saltpeter.EventAlertRaised,
+			Type:     model.EventAlertRaised,
 			State:    "failed",
 			Job:      "backup_databases",
 			Run:      failedRun,
@@ -93,11 +93,11 @@ func TestNotifyScreens(t *testing.T) {
 	}
 	failing := newNotifyingNode()
 	failing.SetReaders(
-		saltpeter.FeedReader{
-			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+		model.FeedReader{
+			Name: model.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
 		},
-		saltpeter.FeedReader{
-			Name:          saltpeter.ReaderOfChannel("ops"),
+		model.FeedReader{
+			Name:          model.ReaderOfChannel("ops"),
 			Next:          30,
 			Refused:       1,
 			Refusal:       "the receiver answers 400",
@@ -109,11 +109,11 @@ func TestNotifyScreens(t *testing.T) {
 		t.Errorf("output does not report the undelivered change and its error:\n%s%s", out, errs)
 	}
 	failing.SetReaders(
-		saltpeter.FeedReader{
-			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+		model.FeedReader{
+			Name: model.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
 		},
-		saltpeter.FeedReader{
-			Name:          saltpeter.ReaderOfChannel("ops"),
+		model.FeedReader{
+			Name:          model.ReaderOfChannel("ops"),
 			Next:          30,
 			Refused:       1,
 			RefusedMillis: failing.Now().Add(-25 * time.Hour).UnixMilli(),
@@ -136,14 +136,14 @@ func TestNotifyScreens(t *testing.T) {
 func TestNotifyListsOutputAndDroppedStarts(t *testing.T) {
 	n := newNotifyingNode()
 	n.SetReaders(
-		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
-		saltpeter.FeedReader{Name: saltpeter.OutputReaderOfChannel("ops"), Next: 3, Problem: "too slow"},
+		model.FeedReader{Name: model.ReaderOfChannel("ops"), Next: 30},
+		model.FeedReader{Name: model.OutputReaderOfChannel("ops"), Next: 3, Problem: "too slow"},
 	)
 	ops := []string{"ops"}
 	n.SetAlerts(nil,
-		saltpeter.Event{Seq: 3, Type: saltpeter.EventOutput, Job: "quota", Run: "quota_1", Channels: ops},
-		saltpeter.Event{
-			Seq: 4, Type: saltpeter.EventStartDropped, State: saltpeter.StartSkipped, Job: "deploy", Run: "deploy_1",
+		model.Event{Seq: 3, Type: model.EventOutput, Job: "quota", Run: "quota_1", Channels: ops},
+		model.Event{
+			Seq: 4, Type: model.EventStartDropped, State: model.StartSkipped, Job: "deploy", Run: "deploy_1",
 			Channels: ops,
 		},
 	)
@@ -161,11 +161,11 @@ func TestNotifyListsOutputAndDroppedStarts(t *testing.T) {
 
 func TestNotifyDoesNotCallRemovedJobOK(t *testing.T) {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })
+	n.Configure(func(s *model.Settings) { s.Channels = []model.Channel{{Name: "ops"}} })
 	n.SetAlerts(nil,
-		saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "gone", Text: "the job was removed"},
-		saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "fixed", Run: "fixed_1"},
-		saltpeter.Event{Type: saltpeter.EventAlertEnded, Text: "quorum"})
+		model.Event{Type: model.EventAlertEnded, Job: "gone", Text: "the job was removed"},
+		model.Event{Type: model.EventAlertEnded, Job: "fixed", Run: "fixed_1"},
+		model.Event{Type: model.EventAlertEnded, Text: "quorum"})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "notify")
 	assertMatches(t, out, `(?s)ok again +quorum.*ok again +fixed.*removed +gone`)
 }

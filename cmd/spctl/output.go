@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/jsonyaml"
+	"github.com/syscollective/saltpeter/internal/text/jsonyaml"
 )
 
 // These are the output formats of -o. JSON and YAML are for scripts and have the same keys. With -o name, spctl prints

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A planned start is a manual run that a user requested for a later time, with "spctl start --at". It gets its run ID
@@ -35,13 +35,13 @@ func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 // planStart asks the cluster to start a job at the given time, and prints the result.
 func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start, at time.Time) error {
 	resp, err := cl.PlanStart(ctx, req, at)
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		// The time has already been validated. If the node rejects the "at" field, it is too old to know that field.
-		rejectsAtField := slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" })
+		rejectsAtField := slices.ContainsFunc(e.Problems, func(p model.Problem) bool { return p.Path == "/at" })
 		if rejectsAtField {
 			return newStartAtUnsupportedError()
 		}
-		if e.Code == saltpeter.CodeTimeout {
+		if e.Code == model.CodeTimeout {
 			return e.WithHint(
 				"the start may or may not be planned; this command retries without planning it twice:\n%s",
 				idempotentStartCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
@@ -141,7 +141,7 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 		return nil
 	}
 	resp, err := cl.PlannedStart(ctx, skip.PlannedStart)
-	if err != nil || resp.Value.State != saltpeter.StartSkipped {
+	if err != nil || resp.Value.State != model.StartSkipped {
 		return nil
 	}
 	return &resp.Value
@@ -191,7 +191,7 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 // withRemovedJobHint adds a hint to a "job not found" error. If the job was removed but still has planned starts, the
 // hint says how to list them. Otherwise it gives general help, such as similar job names.
 func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
-	if e := errorWithCode(err, saltpeter.CodeNotFound); e != nil {
+	if e := errorWithCode(err, model.CodeNotFound); e != nil {
 		if count := countPlannedStarts(ctx, cl, job); count > 0 {
 			return e.WithHint("it was removed, but still has %s; see: %s",
 				units.FormatCount(count, "planned start"), commandHint("jobs planned", job))
@@ -214,7 +214,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			}
 
 			// If the list is empty, check that the job exists. Its name may be misspelled.
-			namesOneJob := job != "" && !saltpeter.IsPattern(job)
+			namesOneJob := job != "" && !model.IsPattern(job)
 			if err == nil && len(starts.Items) == 0 && namesOneJob {
 				_, err = cl.Job(ctx, job)
 				err = explainJobNotFound(ctx, cl, job, err)

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // screenRecorder runs several commands against one node, and collects their transcripts for a golden file.
@@ -40,7 +40,7 @@ func (r *screenRecorder) record(lines ...string) {
 
 func newDeployNode() *apitest.Node {
 	n := apitest.New()
-	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
+	n.AddJob("deploy", func(s *model.JobStatus) {
 		s.Job.Schedule.Year = "2020"
 		s.Job.Parameters = map[string]string{"VERSION": `[\d.]+`}
 	})
@@ -54,7 +54,7 @@ const (
 
 func TestPlannedStartIsShownAndCanceled(t *testing.T) {
 	n := newDeployNode()
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web2"})
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "web2"})
 	r := newScreenRecorder(t, n, "planned-canceled.golden")
 	r.record(planCommand, planCommand+" -q", planCommand+" -o json", "runs show "+plannedID, "logs -f "+plannedID,
 		"runs machines "+plannedID, "jobs", "jobs show deploy", "why deploy", "jobs planned depoly")
@@ -101,8 +101,8 @@ func TestPlannedStartIsSkipped(t *testing.T) {
 	const reason = "the job has moved to group db, in which mira may not start jobs"
 	n.SkipPlannedStart(plannedID, reason)
 	const second = 1795482000 // the planned time
-	n.AddSkips("deploy", saltpeter.Skip{
-		Reason: saltpeter.SkipChanged, First: second, Last: second, Count: 1, Detail: reason, PlannedStart: plannedID,
+	n.AddSkips("deploy", model.Skip{
+		Reason: model.SkipChanged, First: second, Last: second, Count: 1, Detail: reason, PlannedStart: plannedID,
 	})
 	r.record(planCommand, "runs show "+plannedID, "kill "+plannedID, "why deploy")
 }
@@ -115,7 +115,7 @@ func TestStartAtRejectsInvalidRequests(t *testing.T) {
 	} {
 		r.record("start deploy VERSION=1 " + flags)
 	}
-	r.node.InjectError(saltpeter.Errorf(saltpeter.CodeTimeout, "no answer"))
+	r.node.InjectError(model.Errorf(model.CodeTimeout, "no answer"))
 	r.record(planCommand)
 }
 
@@ -136,13 +136,13 @@ func TestStartAtOnOldNodeSuggestsUpgrade(t *testing.T) {
 func TestTokenRevokeCountsCanceledStarts(t *testing.T) {
 	n := newDeployNode()
 	r := newScreenRecorder(t, n, "planned-revoked.golden")
-	token := saltpeter.Token{Name: "ci", Role: saltpeter.RoleOperator}
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
+	token := model.Token{Name: "ci", Role: model.RoleOperator}
+	if _, err := n.PutToken(t.Context(), model.Actor{}, token); err != nil {
 		t.Fatal(err)
 	}
 	for i, name := range []string{"ci", "mira", "ci"} {
-		req := saltpeter.StartRequest{Job: "deploy", At: n.Now().Unix() + 60 + int64(i)}
-		if _, err := n.PlanStart(t.Context(), saltpeter.Actor{Name: name}, req); err != nil {
+		req := model.StartRequest{Job: "deploy", At: n.Now().Unix() + 60 + int64(i)}
+		if _, err := n.PlanStart(t.Context(), model.Actor{Name: name}, req); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -151,7 +151,7 @@ func TestTokenRevokeCountsCanceledStarts(t *testing.T) {
 
 func TestCatchUpIsShownAndEndedByKill(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	n.AddJob("update", func(s *model.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
 	scheduled := n.AddRunAwaitingMachines("update", "desk-2", "desk-3")
 	catchUp := n.AddCatchUpRun(scheduled, "desk-1")
 	newScreenRecorder(t, n, "catch-up.golden").record("jobs show update", "runs", "runs show "+scheduled.ID,

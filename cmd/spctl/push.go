@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // pushOptions holds the argument and flags of spctl config push.
@@ -65,7 +65,7 @@ func (c *cli) configPushCommand() *cobra.Command {
 // and can confirm removals.
 func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	files, readProblems := config.ReadDir(opts.dir)
-	if slices.ContainsFunc(readProblems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
+	if slices.ContainsFunc(readProblems, func(p model.Problem) bool { return p.Level == config.LevelError }) {
 		return c.showInvalidConfig(opts.dir, &api.ConfigPushed{Problems: readProblems})
 	}
 
@@ -275,7 +275,7 @@ func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
 	}
 	texts := map[string]string{}
 	for _, v := range preview.Details["saltpeter_config"].Values {
-		texts[saltpeter.SettingChange{Type: "setting", Name: v.Key}.Subject()] = ": " + describe(v)
+		texts[model.SettingChange{Type: "setting", Name: v.Key}.Subject()] = ": " + describe(v)
 	}
 	for name, keys := range preview.Keys {
 		if len(keys) > 0 {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // feedReaderLagLine says how far a feed reader is behind. A feed reader delivers the cluster's events to a

@@ -2,7 +2,7 @@ package main
 
 import (
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // rebootPolicyLine describes a job's "reboot" key, or returns "" if it has none.

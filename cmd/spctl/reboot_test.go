@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestScreensShowRebootingMachines(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("patch", func(s *saltpeter.JobStatus) { s.Job.Reboot = &saltpeter.Reboot{Command: "go down"} })
+	n.AddJob("patch", func(s *model.JobStatus) { s.Job.Reboot = &model.Reboot{Command: "go down"} })
 	run := n.AddRebootingRun("patch")
 	addr := serve(t, n)
 
@@ -33,7 +33,7 @@ func TestScreensShowRebootingMachines(t *testing.T) {
 
 func TestKillSaysThatRebootGoesOn(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("patch", func(*saltpeter.JobStatus) {})
+	n.AddJob("patch", func(*model.JobStatus) {})
 	run := n.AddRebootingRun("patch")
 
 	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "kill", run.ID)
@@ -50,7 +50,7 @@ func TestMaintenanceNamesRolloutsThatItStops(t *testing.T) {
 		"jobs pause patch":                        false,
 	} {
 		n := apitest.New()
-		n.AddJob("patch", func(s *saltpeter.JobStatus) { s.Job.Reboot = &saltpeter.Reboot{Command: "go down"} })
+		n.AddJob("patch", func(s *model.JobStatus) { s.Job.Reboot = &model.Reboot{Command: "go down"} })
 		run := n.AddRebootingRun("patch")
 
 		code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields(line)...)
@@ -63,11 +63,11 @@ func TestMaintenanceNamesRolloutsThatItStops(t *testing.T) {
 
 func TestStartAsksIfRebootCanFollow(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("first", func(*saltpeter.JobStatus) {})
-	n.AddJob("second", func(s *saltpeter.JobStatus) { s.Job.After = "first" })
-	n.AddJob("patch", func(s *saltpeter.JobStatus) {
+	n.AddJob("first", func(*model.JobStatus) {})
+	n.AddJob("second", func(s *model.JobStatus) { s.Job.After = "first" })
+	n.AddJob("patch", func(s *model.JobStatus) {
 		s.Job.After = "second"
-		s.Job.Reboot = &saltpeter.Reboot{Command: "go down"}
+		s.Job.Reboot = &model.Reboot{Command: "go down"}
 	})
 	addr := serve(t, n)
 

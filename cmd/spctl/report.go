@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) reportCommand() *cobra.Command {
@@ -125,7 +125,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	report.Skips = append(skips.Items, report.Skips...) // fetchRuns has added the runs that used no machine
 	// In shadow mode, another scheduler starts the jobs. Don't report those starts as skipped.
 	report.Skips = slices.DeleteFunc(report.Skips, func(s api.JobSkip) bool {
-		return s.Reason == saltpeter.SkipShadow.String()
+		return s.Reason == model.SkipShadow.String()
 	})
 
 	failing, err := fetchFailingJobs(ctx, cl, group)
@@ -214,7 +214,7 @@ func (p *periodReport) fetchNonOKRuns(
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}
-	okState := saltpeter.RunOK.String()
+	okState := model.RunOK.String()
 	p.OK = counts.States[okState]
 	p.Notes = counts.Notes
 
@@ -294,7 +294,7 @@ func firstFailedOrSkippedJob(report *periodReport) string {
 	}
 
 	hasOnlyUngroupedFailures := len(report.Failures) == 0 && len(report.Failed) > 0
-	if hasOnlyUngroupedFailures && report.Failed[0].Cause != saltpeter.CauseExec {
+	if hasOnlyUngroupedFailures && report.Failed[0].Cause != model.CauseExec {
 		return report.Failed[0].Job
 	}
 	if len(report.Skips) > 0 {

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxHandoverRows limits each list of what is stopped or planned. It doesn't apply with -o wide.
@@ -31,7 +31,7 @@ func (p *periodReport) fetchHandover(ctx context.Context, cl *client.Client, gro
 	jobs, err := fetchJobNames(ctx, cl, query)
 	names := map[string][]string{"group": {group}, "job": slices.Collect(maps.Keys(jobs))}
 	p.Maintenance = slices.DeleteFunc(p.Maintenance, func(w api.Window) bool {
-		covers := func(name string) bool { return name == w.Name || saltpeter.MatchPattern(w.Name, name) }
+		covers := func(name string) bool { return name == w.Name || model.MatchPattern(w.Name, name) }
 		return (w.Scope == "group" || w.Scope == "job") && !slices.ContainsFunc(names[w.Scope], covers)
 	})
 	return err

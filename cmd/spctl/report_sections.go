@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // These limits keep a report to about two screens. They don't apply with -o wide.
@@ -127,7 +127,7 @@ func jobStateCell(state string) cell {
 	switch state {
 	case api.JobStateFailing:
 		return cell{state, red}
-	case saltpeter.RunOK.String():
+	case model.RunOK.String():
 		return cell{state, green}
 	default:
 		return cell{state, yellow}
@@ -148,7 +148,7 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 		message = plaintext.ElideMiddle(message, maxReportMessageBytes)
 	}
 	switch {
-	case g.State == saltpeter.Failed.String() && g.Code != 0: // without a code, the run failed as a whole
+	case g.State == model.Failed.String() && g.Code != 0: // without a code, the run failed as a whole
 		message = api.FailureText(g.State, g.Code, message)
 	case g.State != g.Newest.State && !strings.HasPrefix(message, g.State):
 		message = joinNonEmpty(": ", g.State, message)
@@ -156,7 +156,7 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	message = joinNonEmpty(": ", g.Machine, message)
 
 	// Append the remarks.
-	if g.Newest.Cause == saltpeter.CauseExec { // a one-off command has no job by which to find the run
+	if g.Newest.Cause == model.CauseExec { // a one-off command has no job by which to find the run
 		message += " (last: " + g.Newest.ID + ")"
 	}
 	if g.OtherMessages > 0 {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // showSkippedSection prints the part of a report that lists the skipped starts. It groups them by job and reason,

@@ -14,27 +14,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // finishRunAt ends the first machine of r at the given time, after it has printed output.
-func finishRunAt(n *apitest.Node, r *saltpeter.Run, state saltpeter.TargetState, output string, at time.Time) {
+func finishRunAt(n *apitest.Node, r *model.Run, state model.TargetState, output string, at time.Time) {
 	if output != "" {
 		n.AppendOutput(r.Num, 0, []byte(output+"\n"))
 	}
-	n.UpdateTarget(r.Num, 0, func(t *saltpeter.Target) {
+	n.UpdateTarget(r.Num, 0, func(t *model.Target) {
 		t.State = state
 		t.EndedMillis = at.UnixMilli()
-		if state != saltpeter.OK {
+		if state != model.OK {
 			t.Code = 1
 		}
 	})
 }
 
 // addFinishedRun adds a run on db07 that began the given time ago, and took a second.
-func addFinishedRun(n *apitest.Node, job string, ago time.Duration, state saltpeter.TargetState, output string) {
+func addFinishedRun(n *apitest.Node, job string, ago time.Duration, state model.TargetState, output string) {
 	start := n.Now().Add(-ago)
 	finishRunAt(n, n.AddRun(job, start, "db07"), state, output, start.Add(time.Second))
 }
@@ -74,12 +74,12 @@ func testReportGroupsFailuresByJobAndMessage(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", nil)
 	n.AddJob("poll", nil)
-	addFinishedRun(n, "backup", 3*time.Hour, saltpeter.Failed, "error: no space left")
+	addFinishedRun(n, "backup", 3*time.Hour, model.Failed, "error: no space left")
 	for i := range 20 {
-		addFinishedRun(n, "poll", time.Duration(60-i)*time.Minute, saltpeter.Failed, "error: connection refused")
+		addFinishedRun(n, "poll", time.Duration(60-i)*time.Minute, model.Failed, "error: connection refused")
 	}
-	addFinishedRun(n, "poll", 30*time.Minute, saltpeter.TimedOut, "")
-	addFinishedRun(n, "poll", time.Minute, saltpeter.OK, "")
+	addFinishedRun(n, "poll", 30*time.Minute, model.TimedOut, "")
+	addFinishedRun(n, "poll", time.Minute, model.OK, "")
 	_, out, errs := runOnTerminal(t, n, "", "report")
 	assertMatches(t, out+errs, `1 start ok, 22 failed`,
 		`(MESSAGE|LAST RESULT)\nbackup +failing +1 +04:05 +04:05 +failed on 1 of 1\s+db07: error: no space left\npoll`,
@@ -101,12 +101,12 @@ func testReportOfABadNightFitsTwoScreens(t *testing.T) {
 	n := apitest.New()
 	for i := range 30 {
 		job := fmt.Sprintf("job-%02d", i)
-		n.AddJob(job, func(s *saltpeter.JobStatus) { s.Skipped = 10 })
+		n.AddJob(job, func(s *model.JobStatus) { s.Skipped = 10 })
 		for k := range 5 {
 			ago := time.Duration(400-10*i-k) * time.Minute
-			addFinishedRun(n, job, ago, saltpeter.Failed, "error: "+strings.Repeat("bad ", k+1))
+			addFinishedRun(n, job, ago, model.Failed, "error: "+strings.Repeat("bad ", k+1))
 			due := n.Now().Add(-ago).Unix()
-			n.AddSkips(job, saltpeter.Skip{Reason: saltpeter.SkipMaintenance, First: due, Last: due + 1, Count: 2})
+			n.AddSkips(job, model.Skip{Reason: model.SkipMaintenance, First: due, Last: due + 1, Count: 2})
 		}
 		n.AddRun(job, n.Now(), "db07")
 	}
@@ -121,18 +121,18 @@ func testReportOfABadNightFitsTwoScreens(t *testing.T) {
 
 func TestReportCoversRunsThatBeganEarlier(t *testing.T) {
 	n := apitest.New()
-	add := func(job string) *saltpeter.Run {
+	add := func(job string) *model.Run {
 		n.AddJob(job, nil)
 		return n.AddRun(job, n.Now().Add(-10*time.Hour), "db07")
 	}
-	finishRunAt(n, add("ended-before"), saltpeter.Failed, "", n.Now().Add(-9*time.Hour))
-	finishRunAt(n, add("long-failure"), saltpeter.Failed, "", n.Now().Add(-time.Hour))
-	finishRunAt(n, add("long-success"), saltpeter.OK, "", n.Now().Add(-time.Hour))
+	finishRunAt(n, add("ended-before"), model.Failed, "", n.Now().Add(-9*time.Hour))
+	finishRunAt(n, add("long-failure"), model.Failed, "", n.Now().Add(-time.Hour))
+	finishRunAt(n, add("long-success"), model.OK, "", n.Now().Add(-time.Hour))
 	add("hangs")
 	waiting := add("awaits-retry")
-	finishRunAt(n, waiting, saltpeter.Failed, "", n.Now().Add(-9*time.Hour))
-	n.UpdateRun(waiting.Num, func(r *saltpeter.Run) {
-		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
+	finishRunAt(n, waiting, model.Failed, "", n.Now().Add(-9*time.Hour))
+	n.UpdateRun(waiting.Num, func(r *model.Run) {
+		r.Attempt = &model.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
 	})
 	report := fetchReport(t, n, "--since", "2h")
 	if report.OK != 1 || len(report.Failed) != 1 || len(report.Running) != 2 || len(report.Failures) != 1 {
@@ -148,9 +148,9 @@ func TestReportCountsLastAttemptOfPeriod(t *testing.T) {
 	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-5*time.Hour), "db07")
 	retry := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
-	finishRunAt(n, first, saltpeter.Failed, "", n.Now().Add(-4*time.Hour))
-	finishRunAt(n, retry, saltpeter.Failed, "", n.Now())
-	n.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{First: r.ID, Next: retry.ID} })
+	finishRunAt(n, first, model.Failed, "", n.Now().Add(-4*time.Hour))
+	finishRunAt(n, retry, model.Failed, "", n.Now())
+	n.UpdateRun(first.Num, func(r *model.Run) { r.Attempt = &model.Attempt{First: r.ID, Next: retry.ID} })
 	for until, want := range map[string]string{"2h": first.ID, "1m": retry.ID} {
 		report := fetchReport(t, n, "--since", "6h", "--until", until)
 		if len(report.Failed) != 1 || report.Failed[0].ID != want || report.Starts[api.ClassFailed] != 1 {
@@ -200,9 +200,9 @@ func testReportNamesKilledMachine(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
-	n.FinishTarget(run.Num, 1, saltpeter.Killed, 143)
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
+	n.FinishTarget(run.Num, 0, model.OK, 0)
+	n.FinishTarget(run.Num, 1, model.Killed, 143)
+	n.UpdateRun(run.Num, func(r *model.Run) { r.State = model.RunFailed })
 	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "report"); !strings.Contains(out, "web2: killed") {
 		t.Errorf("report printed %s; want the killed machine", out)
 	}
@@ -212,8 +212,8 @@ func TestReportListsMaintenanceOfAllMachinesAsSkip(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1")
-	n.FinishTarget(run.Num, 0, saltpeter.InMaintenance, 0)
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunNoTargets })
+	n.FinishTarget(run.Num, 0, model.InMaintenance, 0)
+	n.UpdateRun(run.Num, func(r *model.Run) { r.State = model.RunNoTargets })
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "report")
 	if !strings.Contains(out, "0 failed, 0 still running; 1 job did not run") || strings.Contains(out, "Failed") {
 		t.Errorf("report printed %s; want a skip and no failure", out)
@@ -225,9 +225,9 @@ func TestReportPrintsNoteForSkipsOutsideItsPeriod(t *testing.T) {
 	periods := map[string]bool{"--since 4h": false, "--since 2h": true, "--since 4h --until 2h": true}
 	for period, wantNote := range periods {
 		n := apitest.New()
-		n.AddJob("sync", func(s *saltpeter.JobStatus) { s.Skipped = 3 })
+		n.AddJob("sync", func(s *model.JobStatus) { s.Skipped = 3 })
 		last := n.Now().Add(-time.Hour).Unix()
-		n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: last - 7200, Last: last, Count: 3})
+		n.AddSkips("sync", model.Skip{Reason: model.SkipPaused, First: last - 7200, Last: last, Count: 3})
 		got := assertCommandPrints(t, n, "report "+period, 0, "Did not run")
 		if strings.Contains(got, note) != wantNote {
 			t.Errorf("report %s printed %s; want the note: %t", period, got, wantNote)
@@ -240,9 +240,9 @@ func TestReportGivesOwnTextOfDroppedRuns(t *testing.T) {
 	n.AddJob("sync", nil)
 	for i, text := range []string{"paused by mira", "the job was removed"} {
 		run := n.AddRun("sync", n.Now().Add(time.Duration(i-2)*time.Hour), "web1")
-		n.FinishTarget(run.Num, 0, saltpeter.InMaintenance, 0)
-		n.UpdateRun(run.Num, func(r *saltpeter.Run) {
-			r.State = saltpeter.RunNoTargets
+		n.FinishTarget(run.Num, 0, model.InMaintenance, 0)
+		n.UpdateRun(run.Num, func(r *model.Run) {
+			r.State = model.RunNoTargets
 			r.Text = text
 		})
 	}

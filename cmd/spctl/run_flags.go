@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runFilterFlags holds the flags that filter runs. All commands that query the history share them.
@@ -79,7 +79,7 @@ func withRunsInProgress[T any](query url.Values, send func(url.Values) (T, error
 	widened.Set("active_since", query.Get("since"))
 	result, err := send(widened)
 	// An old node names the parameter that it doesn't know only in its message.
-	if saltpeter.CodeOf(err) == saltpeter.CodeInvalid && strings.Contains(err.Error(), `"active_since"`) {
+	if model.CodeOf(err) == model.CodeInvalid && strings.Contains(err.Error(), `"active_since"`) {
 		return send(query)
 	}
 	return result, err

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runResultCell returns a run's result in the color of its state.
@@ -20,14 +20,14 @@ func runResultCell(r *api.Run) cell {
 	return cell{formatRunResult(r), color}
 }
 
-func isRunOK(r *api.Run) bool { return r.State == saltpeter.RunOK.String() }
+func isRunOK(r *api.Run) bool { return r.State == model.RunOK.String() }
 
 // formatRunResult formats a run's state and its machine counts. Examples are "ok on 3", "failed on 1 of 3" and
 // "ok on 1 of 3, 2 skipped".
 func formatRunResult(r *api.Run) string {
 	// r.Counts holds the number of machines in each state. Its key "counted" sums up the finished machines that decide
 	// the result. It excludes skipped machines, and unreachable ones that the job ignores.
-	succeeded := r.Counts[saltpeter.OK.String()]
+	succeeded := r.Counts[model.OK.String()]
 	finished := r.Counts["counted"]
 	unfinished := countUnfinishedMachines(r)
 	if finished+unfinished == 0 {
@@ -54,7 +54,7 @@ func formatRunResult(r *api.Run) string {
 		return fmt.Sprintf("ok on %d", succeeded)
 	case isRunOK(r):
 		return "ok on " + formatCountOfTotal(succeeded, allMachines) + skippedSuffix
-	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
+	case r.State == model.RunKilled.String() || r.State == model.RunFailed.String():
 		details := failureCounts.Text(formatCountOfTotal, strconv.Itoa) // such as "on 1 of 6, 4 not started"
 		return joinNonEmpty(" ", r.State, details)
 	default:
@@ -83,7 +83,7 @@ func waitBeforeStartText(r *api.Run) string {
 }
 
 func countUnfinishedMachines(r *api.Run) (count int) {
-	for _, state := range saltpeter.TargetStates() {
+	for _, state := range model.TargetStates() {
 		if !state.Final() {
 			count += r.Counts[state.String()]
 		}

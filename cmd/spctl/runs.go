@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (c *cli) runsCommand() *cobra.Command {
@@ -120,7 +120,7 @@ func (c *cli) runNotesText(r *api.Run) string {
 // instead, such as "retry".
 func startedBy(r *api.Run) string {
 	switch r.Cause {
-	case saltpeter.CauseRetry, saltpeter.CauseCatchUp, saltpeter.CauseAfter:
+	case model.CauseRetry, model.CauseCatchUp, model.CauseAfter:
 		return r.Cause
 	}
 	return r.Actor
@@ -129,11 +129,11 @@ func startedBy(r *api.Run) string {
 // formatUnusualFailureCounts counts the unusual failures in a failed run, as in "1 killed, 2 lost". It covers machines
 // that timed out, were killed, were lost or were unreachable.
 func formatUnusualFailureCounts(r *api.Run) string {
-	if r.State != saltpeter.RunFailed.String() {
+	if r.State != model.RunFailed.String() {
 		return ""
 	}
 	var parts []string
-	states := []saltpeter.TargetState{saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost, saltpeter.Unreachable}
+	states := []model.TargetState{model.TimedOut, model.Killed, model.Lost, model.Unreachable}
 	for _, s := range states {
 		if n := r.Counts[s.String()]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, s))

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (c *cli) runsMachinesCommand() *cobra.Command {
@@ -61,7 +61,7 @@ func machineStateCell(m *api.Machine) cell {
 
 // isSkippedState reports whether state means that a machine took no part in its run.
 func isSkippedState(state string) bool {
-	s, ok := saltpeter.ParseTargetState(state)
+	s, ok := model.ParseTargetState(state)
 	return ok && s.IsSkipped()
 }
 
@@ -89,7 +89,7 @@ func machineNotes(m *api.Machine) string {
 // machineSignalText names the signal that ended the command on a machine, or returns "" if there was none.
 func machineSignalText(m *api.Machine) string {
 	switch {
-	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":
+	case m.State == model.Failed.String() && m.Code != nil && m.Text == "":
 		// The failure has no other explanation, so add a likely cause, such as running out of memory.
 		return api.SignalText(*m.Code, m.Signal)
 	case m.Signal != 0:

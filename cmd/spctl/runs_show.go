@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) runsShowCommand() *cobra.Command {
@@ -130,9 +130,9 @@ func (c *cli) killedRunField(r *api.Run) field {
 func describeStartedBy(r *api.Run) string {
 	// If an earlier run triggered this one, name that run. r.Actor would only name the scheduler.
 	switch r.Cause {
-	case saltpeter.CauseRetry:
+	case model.CauseRetry:
 		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
-	case saltpeter.CauseAfter:
+	case model.CauseAfter:
 		return joinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
 	default:
 		return r.Actor + " (" + r.Cause + ", " + r.Origin + ")"
@@ -178,7 +178,7 @@ func formatParameters(params map[string]string) string {
 // stateCountsLine returns a run's total number of machines, followed by the number in each state.
 func stateCountsLine(r *api.Run) string {
 	parts := []string{fmt.Sprintf("%d", r.Counts["total"])}
-	for _, s := range saltpeter.TargetStates() {
+	for _, s := range model.TargetStates() {
 		if n := r.Counts[s.String()]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%s %d", s, n))
 		}
@@ -188,7 +188,7 @@ func stateCountsLine(r *api.Run) string {
 
 // withRunHint adds advice to a "run not found" error. It returns other errors unchanged.
 func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
-	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	apiErr := errorWithCode(err, model.CodeNotFound)
 	if apiErr == nil {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestStatesCommands(t *testing.T) { synctest.Test(t, testStatesCommands) }
@@ -50,7 +50,7 @@ func testWhyCountsOtherStateLines(t *testing.T) {
 	run := n.AddRun("highstate", n.Now(), "web-1", "web-2", "web-3", "web-4")
 	for i, moreLines := range []int{0, 1, 20, 12} {
 		n.AppendOutput(run.Num, i, []byte(strings.Repeat("would change x.y a\n", moreLines)+"would change x.y b\n"))
-		n.FinishTarget(run.Num, i, saltpeter.Failed, 3)
+		n.FinishTarget(run.Num, i, model.Failed, 3)
 	}
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "why", "highstate")
 	for _, want := range []string{

@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Command output can contain anything. On a terminal, spctl lets through only text and colors. It removes escape

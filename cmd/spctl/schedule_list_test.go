@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestScreensShowAllEntriesOfSchedule(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("sync", func(s *saltpeter.JobStatus) { s.Job.Schedule.More = "0 17 11 * * * *" })
+	n.AddJob("sync", func(s *model.JobStatus) { s.Job.Schedule.More = "0 17 11 * * * *" })
 	addr := serve(t, n)
 
 	for line, want := range map[string]string{

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // searchFlags holds the flags of the commands that search the output of runs, such as "spctl search".
@@ -117,7 +117,7 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 }
 
 func formatStateAndExitCode(l *api.FoundLine) string {
-	if l.State == saltpeter.Failed.String() {
+	if l.State == model.Failed.String() {
 		return fmt.Sprintf("%s (%d)", l.State, l.Code)
 	}
 	return l.State
@@ -146,7 +146,7 @@ func (c *cli) reportSearchOutcome(
 
 	switch {
 	case end.Unreadable > 0:
-		return saltpeter.Errorf(saltpeter.CodeInternal,
+		return model.Errorf(model.CodeInternal,
 			"the result is incomplete: the node could not read %s of output",
 			units.FormatCount(end.Unreadable, "file")).
 			WithHint("ask another node")

@@ -6,24 +6,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMissingOutputReportsReason(t *testing.T) { synctest.Test(t, testMissingOutputReportsReason) }
 
 func testMissingOutputReportsReason(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("sync", func(*saltpeter.JobStatus) {})
+	n.AddJob("sync", func(*model.JobStatus) {})
 	var ids []string
 	for i := range 4 {
 		r := n.AddRun("sync", n.Now().Add(time.Duration(i-5)*time.Hour), "web-1")
 		n.AppendOutput(r.Num, 0, []byte("giving up\n"))
-		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+		n.FinishTarget(r.Num, 0, model.Failed, 1)
 		if i < 3 {
 			n.DropOutput(r.Num, i == 0)
 		}
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
+		n.UpdateRun(r.Num, func(r *model.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
 		ids = append(ids, r.ID)
 	}
 	const (

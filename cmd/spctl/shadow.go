@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // Before a cluster replaces the Python Saltpeter, this program's predecessor, it can run in shadow mode. It then

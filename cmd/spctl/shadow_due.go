@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // "spctl shadow report" checks the Python Saltpeter, this program's predecessor, against the times at which each job
@@ -149,7 +149,7 @@ func (d *jobDueTimes) addSkippedStarts(series *api.JobSkip, schedule *cronexpr.S
 
 	// A start that was skipped because of shadow mode was left to the Python Saltpeter. Nobody had to make the others.
 	owner := shadow.OwnerNone
-	if series.Reason == saltpeter.SkipShadow.String() {
+	if series.Reason == model.SkipShadow.String() {
 		owner = shadow.OwnerPython
 	}
 	justBeforeStart := max(first, sinceUnix) - 1 // NextUnix returns a time strictly after its argument

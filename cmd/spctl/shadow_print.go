@@ -8,7 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // In shadow mode, another scheduler starts the jobs, and this cluster only records when they were due. "spctl shadow

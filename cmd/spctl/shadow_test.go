@@ -9,28 +9,28 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newShadowNode returns a node that has been in shadow mode for two hours. It has two jobs that are due every ten
 // minutes, and it has taken over one of them.
 func newShadowNode() *apitest.Node {
 	n := apitest.New()
-	n.Configure(func(s *saltpeter.Settings) { s.Shadow, s.TakenOver = true, []string{"db"} })
-	everyTenMinutes := func(s *saltpeter.JobStatus) {
+	n.Configure(func(s *model.Settings) { s.Shadow, s.TakenOver = true, []string{"db"} })
+	everyTenMinutes := func(s *model.JobStatus) {
 		s.Job.Schedule.Min = "*/10"
 		s.Job.Schedule.Hour = "*"
 		s.Skipped = 12
 	}
 	n.AddJob("web", everyTenMinutes)
-	n.AddJob("db", func(s *saltpeter.JobStatus) { everyTenMinutes(s); s.Job.Group = "db" })
+	n.AddJob("db", func(s *model.JobStatus) { everyTenMinutes(s); s.Job.Group = "db" })
 	first := n.Now().Add(-2 * time.Hour).Truncate(10 * time.Minute)
-	n.AddSkips("web", saltpeter.Skip{
-		Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(110 * time.Minute).Unix(), Count: 12,
+	n.AddSkips("web", model.Skip{
+		Reason: model.SkipShadow, First: first.Unix(), Last: first.Add(110 * time.Minute).Unix(), Count: 12,
 	})
-	n.AddSkips("db", saltpeter.Skip{
-		Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(10 * time.Minute).Unix(), Count: 2,
+	n.AddSkips("db", model.Skip{
+		Reason: model.SkipShadow, First: first.Unix(), Last: first.Add(10 * time.Minute).Unix(), Count: 2,
 	})
 	n.AddRun("db", first.Add(20*time.Minute), "db1")
 	return n

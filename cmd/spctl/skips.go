@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (c *cli) skipsCommand() *cobra.Command {
@@ -65,7 +65,7 @@ func (c *cli) listSkips(ctx context.Context, cl *client.Client, job, group, sinc
 // fetchSkippedRuns returns the matching runs that were skipped on all machines, merged by job and reason. The node
 // stores those as runs, and not with the other skipped starts. JSON and YAML list only the latter.
 func (c *cli) fetchSkippedRuns(ctx context.Context, cl *client.Client, query url.Values) (skips []api.JobSkip) {
-	query.Set("state", saltpeter.RunNoTargets.String())
+	query.Set("state", model.RunNoTargets.String())
 	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {
 		return nil // the request for the other skipped starts reports the error

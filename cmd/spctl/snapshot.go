@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
@@ -112,12 +112,12 @@ func backupReadError(path string, err error) error {
 
 // fileError converts the error of a file operation into an error for the user, such as "read PATH: permission denied".
 func fileError(verb, path string, err error) error {
-	code := saltpeter.CodeInternal
+	code := model.CodeInternal
 	if errors.Is(err, fs.ErrNotExist) {
-		code = saltpeter.CodeNotFound
+		code = model.CodeNotFound
 	}
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		err = p.Err // don't repeat the operation and the path
 	}
-	return saltpeter.Errorf(code, "%s %s: %w", verb, path, err)
+	return model.Errorf(code, "%s %s: %w", verb, path, err)
 }

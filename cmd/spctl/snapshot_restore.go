@@ -14,9 +14,9 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // restoreFlags holds the flags of "spctl snapshot restore".

@@ -17,7 +17,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 

@@ -20,11 +20,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
@@ -343,20 +343,20 @@ func TestScreens(t *testing.T) {
 
 // TestExitCodes checks the exit code and the error format for every error code that a node can return.
 func TestExitCodes(t *testing.T) {
-	want := map[saltpeter.ErrorCode]int{
-		saltpeter.CodeInvalid:         2,
-		saltpeter.CodeTooLarge:        2,
-		saltpeter.CodeNotFound:        3,
-		saltpeter.CodeUnauthenticated: 4,
-		saltpeter.CodeForbidden:       4,
-		saltpeter.CodeConflict:        5,
-		saltpeter.CodeMismatch:        5,
-		saltpeter.CodeTooMany:         6,
-		saltpeter.CodeNoLeader:        6,
-		saltpeter.CodeUnavailable:     6,
-		saltpeter.CodeTimeout:         7,
-		saltpeter.CodeConfig:          8,
-		saltpeter.CodeInternal:        1,
+	want := map[model.ErrorCode]int{
+		model.CodeInvalid:         2,
+		model.CodeTooLarge:        2,
+		model.CodeNotFound:        3,
+		model.CodeUnauthenticated: 4,
+		model.CodeForbidden:       4,
+		model.CodeConflict:        5,
+		model.CodeMismatch:        5,
+		model.CodeTooMany:         6,
+		model.CodeNoLeader:        6,
+		model.CodeUnavailable:     6,
+		model.CodeTimeout:         7,
+		model.CodeConfig:          8,
+		model.CodeInternal:        1,
 	}
 	if len(want) != len(exitCodes) {
 		t.Errorf("exitCodes has %d entries, but the test covers %d", len(exitCodes), len(want))
@@ -365,7 +365,7 @@ func TestExitCodes(t *testing.T) {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
 			n := apitest.SampleNode()
-			n.InjectError(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
+			n.InjectError(model.Errorf(code, "it went wrong").WithHint("mend it"))
 			addr := serve(t, n)
 			got, out, errs := runSpctl(t.Context(), n, addr, nil, "config", "reload")
 			if got != exit || out != "" || errs != "error: it went wrong\n  mend it\n" {
@@ -387,7 +387,7 @@ func TestExitCodes(t *testing.T) {
 func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("a b", nil)
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeTimeout, "no word of it"))
+	n.InjectError(model.Errorf(model.CodeTimeout, "no word of it"))
 	addr := serve(t, n)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
 	key := generatedKey.FindString(errs)
@@ -423,7 +423,7 @@ func TestNotAuthenticated(t *testing.T) { synctest.Test(t, testNotAuthenticated)
 
 func testNotAuthenticated(t *testing.T) {
 	n := apitest.SampleNode()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs")
 	if code != exitForbidden ||
 		!strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
@@ -460,7 +460,7 @@ func TestCommandsWithoutLeader(t *testing.T) {
 					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"},
 					api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
-			n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+			n.InjectError(model.Errorf(model.CodeNoLeader, "no leader answered in time"))
 			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
 			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
@@ -470,7 +470,7 @@ func TestCommandsWithoutLeader(t *testing.T) {
 func TestStatusFailsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(model.Errorf(model.CodeNoLeader, "no leader"))
 	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if code != exitFailed || !strings.Contains(out, "no leader") ||
 		!strings.Contains(out, "! this is the node's local view") {
@@ -495,8 +495,8 @@ func TestStatusOfJoiningNode(t *testing.T) {
 // spctl jobs must mention a maintenance window that covers a job, because the next scheduled time alone is misleading.
 func TestJobsUnderMaintenance(t *testing.T) {
 	n := apitest.SampleNode()
-	n.AddWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware",
+	n.AddWindow(model.Window{
+		Scope: model.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware",
 	})
 	for job, covered := range map[string]bool{"backup_databases": true, "rotate_certs": false, "": true} {
 		args := []string{"jobs"}
@@ -513,9 +513,9 @@ func TestJobsUnderMaintenance(t *testing.T) {
 func TestStatusLimitsMachineWindows(t *testing.T) {
 	n := apitest.New()
 	for i := range 10_000 {
-		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprintf("web%d", i), File: true})
+		n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: fmt.Sprintf("web%d", i), File: true})
 	}
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", File: true})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "backup", File: true})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") ||
 		!strings.Contains(out, "\n! maintenance of 9995 more machines: see spctl maintenance\n") {
@@ -541,7 +541,7 @@ func TestMaintenanceOff(t *testing.T) {
 func TestReloadWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []saltpeter.Problem{
+		s.Problems = []model.Problem{
 			{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"},
 			{File: "b.yaml", Level: "error", Message: "neither"},
 		}
@@ -558,7 +558,7 @@ func TestReloadWithInvalidFiles(t *testing.T) {
 func TestStatusLimitsProblems(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = slices.Repeat([]saltpeter.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
+		s.Problems = slices.Repeat([]model.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
 	})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") ||
@@ -683,7 +683,7 @@ func TestColor(t *testing.T) {
 // Names and notes come from files and users, so they must not be able to control the terminal.
 func TestControlCharactersInNamesAreReplaced(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("evil\u009b31m", func(s *saltpeter.JobStatus) { s.Job.Group = "g\x1b[2J" })
+	n.AddJob("evil\u009b31m", func(s *model.JobStatus) { s.Job.Group = "g\x1b[2J" })
 	n.AddRun("evil\u009b31m", n.Now(), "m\r\x07")
 	addr := serve(t, n)
 	for _, args := range [][]string{

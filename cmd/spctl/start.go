@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // startFlags holds the flags of spctl start.
@@ -156,7 +156,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 			resp, err = cl.Start(reqCtx, req)
 		}
 	}
-	if e := errorWithCode(err, saltpeter.CodeTimeout); e != nil {
+	if e := errorWithCode(err, model.CodeTimeout); e != nil {
 		return e.WithHint(
 			"the run may or may not have started; this command retries without starting a second run:\n%s",
 			idempotentStartCommandLine(req))
@@ -222,7 +222,7 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.
 		f := newRunFollower(c, cl, id, nil) // nil follows all machines
 		f.showStates = !c.wantsJSONOrYAML()
 		f.hideOutput = c.wantsJSONOrYAML()
-		f.onlyResults = c.quiet || first.Cause == saltpeter.CauseExec
+		f.onlyResults = c.quiet || first.Cause == model.CauseExec
 
 		run, err := f.follow(ctx)
 		hasRetry := err == nil && run.Value.TriedAgain() // the retry may still be pending
@@ -269,9 +269,9 @@ func (c *cli) awaitRetry(
 // warnIfRunContinues prints a note that a run is unaffected, if err shows that spctl stopped following it because of
 // an interrupt, a timeout or the node's limit on streams. It returns err unchanged.
 func (c *cli) warnIfRunContinues(run string, err error) error {
-	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
+	timedOut := errors.Is(err, context.DeadlineExceeded) || model.CodeOf(err) == model.CodeTimeout
 	stoppedEarly := timedOut || errors.Is(err, context.Canceled)
-	if saltpeter.CodeOf(err) == saltpeter.CodeTooMany && !c.wantsJSONOrYAML() {
+	if model.CodeOf(err) == model.CodeTooMany && !c.wantsJSONOrYAML() {
 		c.stderr("the run has started; see: %s\n", commandHint("runs show", run))
 	}
 	if stoppedEarly && !c.wantsJSONOrYAML() {

@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A rerun starts a job again, only on machines where it failed. With --failed, these are all machines on which the job
@@ -47,7 +47,7 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 // selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
 func (c *cli) selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)
-	if e := errorWithCode(err, saltpeter.CodeConflict); e != nil {
+	if e := errorWithCode(err, model.CodeConflict); e != nil {
 		// The job is not failing.
 		return e.WithHint("for a run that was killed or awaits its retry, use --failed-of RUN; see: %s",
 			commandHint("why", req.Job))
@@ -94,7 +94,7 @@ func (c *cli) selectMachinesFailedInRun(
 			return "", err
 		}
 	}
-	hasCatchUp := detail.Value.Run.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp
+	hasCatchUp := detail.Value.Run.CatchUpStatus != nil || run.Cause == model.CauseCatchUp
 	if len(check.Names) > 0 || hasCatchUp { // the oldest nodes have neither, and don't know failed_of
 		req.FailedOf = run.ID
 	}

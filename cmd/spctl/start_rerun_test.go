@@ -7,33 +7,33 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newNodeWithParameter returns a node whose job "deploy" has the parameter V.
 func newNodeWithParameter() *apitest.Node {
 	n := apitest.New()
-	n.AddJob("deploy", func(j *saltpeter.JobStatus) {
+	n.AddJob("deploy", func(j *model.JobStatus) {
 		j.Job.Parameters = map[string]string{"V": ".*"}
 	})
 	return n
 }
 
 // addDeployRun adds a finished run of "deploy". A machine's name starts with "!" if the run failed there.
-func addDeployRun(n *apitest.Node, ago time.Duration, version string, machines ...string) *saltpeter.Run {
+func addDeployRun(n *apitest.Node, ago time.Duration, version string, machines ...string) *model.Run {
 	var names []string
 	for _, machine := range machines {
 		names = append(names, strings.TrimPrefix(machine, "!"))
 	}
 	r := n.AddRun("deploy", n.Now().Add(-ago), names...)
-	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Parameters = map[string]string{"V": version} })
+	n.UpdateRun(r.Num, func(r *model.Run) { r.Parameters = map[string]string{"V": version} })
 	for i, machine := range machines {
-		n.UpdateTarget(r.Num, i, func(t *saltpeter.Target) {
-			t.State = saltpeter.OK
+		n.UpdateTarget(r.Num, i, func(t *model.Target) {
+			t.State = model.OK
 			if machine != names[i] {
-				t.State = saltpeter.Failed
+				t.State = model.Failed
 			}
 			t.EndedMillis = n.Now().Add(-ago + time.Second).UnixMilli()
 		})
@@ -111,8 +111,8 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 		n := newNodeWithParameter()
 		old := addDeployRun(n, time.Hour, "1", "!a", "!b")
 		if test.targets != nil {
-			n.AddJob("deploy", func(j *saltpeter.JobStatus) {
-				j.Digest = saltpeter.DigestOf([]byte("edited"))
+			n.AddJob("deploy", func(j *model.JobStatus) {
+				j.Digest = model.DigestOf([]byte("edited"))
 				j.Job.Targets = test.targets
 			})
 		}
@@ -123,11 +123,11 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 			}
 		}
 		if test.jobMaintenance {
-			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", FromMillis: 1})
+			n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "deploy", FromMillis: 1})
 		}
 		if test.maintenance {
-			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"})
-			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"})
+			n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "a"})
+			n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "b"})
 		}
 		at := time.UnixMilli(old.ClaimedMillis).Format(time.RFC3339)
 		_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "why", "deploy", "--at", at)
@@ -158,8 +158,8 @@ func TestWhyAdvisesRerunOnAllFailingMachines(t *testing.T) {
 		t.Errorf("why advises a rerun on only some of the machines:\n%s", got)
 	}
 	retry := n.AddRun("deploy", n.Now())
-	n.UpdateRun(retry.Num, func(r *saltpeter.Run) { r.Machines = []string{"a"} })
-	n.EndRun(retry.Num, saltpeter.RunNoTargets, "no machine matched")
+	n.UpdateRun(retry.Num, func(r *model.Run) { r.Machines = []string{"a"} })
+	n.EndRun(retry.Num, model.RunNoTargets, "no machine matched")
 	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
 }
 
@@ -167,9 +167,9 @@ func TestWhyAdvisesFullRunAfterRerunMatchedNothing(t *testing.T) {
 	n := newNodeWithParameter()
 	addDeployRun(n, time.Hour, "1", "!a", "b")
 	rerun := n.AddRun("deploy", n.Now())
-	n.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"a"} })
+	n.UpdateRun(rerun.Num, func(r *model.Run) { r.Machines = []string{"a"} })
 
-	n.EndRun(rerun.Num, saltpeter.RunNoTargets, "no machine matched")
+	n.EndRun(rerun.Num, model.RunNoTargets, "no machine matched")
 
 	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
 }
@@ -178,7 +178,7 @@ func TestWhyAdvisesFullRunAfterRerunMatchedNothing(t *testing.T) {
 func TestFailingJobUnderRules5(t *testing.T) {
 	n := apitest.New()
 	n.UseRules5()
-	n.AddJob("deploy", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"a"} })
+	n.AddJob("deploy", func(j *model.JobStatus) { j.FailsOn = []string{"a"} })
 
 	addDeployRun(n, time.Hour, "1", "!a", "b")
 	n.MakePartial(addDeployRun(n, time.Minute, "1", "b").Num)
@@ -190,8 +190,8 @@ func TestFailingJobUnderRules5(t *testing.T) {
 func TestWhyShowsTwoPendingRetries(t *testing.T) {
 	n := newNodeWithParameter()
 	for i, machine := range []string{"!a", "!b"} {
-		n.UpdateRun(addDeployRun(n, time.Duration(2-i)*time.Minute, "1", machine).Num, func(r *saltpeter.Run) {
-			r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Minute).UnixMilli()}
+		n.UpdateRun(addDeployRun(n, time.Duration(2-i)*time.Minute, "1", machine).Num, func(r *model.Run) {
+			r.Attempt = &model.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Minute).UnixMilli()}
 		})
 	}
 	assertMatches(t, assertCommandPrints(t, n, "why deploy", 0, "1 machine: b"), "1 machine: a")

@@ -8,8 +8,8 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxUnconfirmedMachines is the largest number of machines on which spctl starts a job without asking the user.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // The status could have thousands of warnings, so the long lists are shortened.
@@ -143,7 +143,7 @@ func (w *statusWarnings) addMemberProblems(s *api.Status) {
 	}
 }
 
-func (w *statusWarnings) addConfigProblems(problems []saltpeter.Problem) {
+func (w *statusWarnings) addConfigProblems(problems []model.Problem) {
 	for i, p := range problems {
 		if i == maxProblemsShown {
 			rest := units.FormatCount(len(problems)-i, "more problem")

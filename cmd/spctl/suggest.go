@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // didYouMean returns an error hint that lists the suggestions, if there are any, followed by nextStep.
@@ -73,7 +73,7 @@ func findCommandPaths(parent *cobra.Command, name string) (paths []string) {
 // explainJobNotFound adds the likely cause to a "job not found" error: a misspelled name, a removed job or invalid
 // configuration files. It returns other errors unchanged.
 func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err error) error {
-	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	apiErr := errorWithCode(err, model.CodeNotFound)
 	if apiErr == nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err
 	// it was removed. The exception is a one-off command (CauseExec), which never had a job.
 	_, findErr := cl.Job(ctx, name)
 	oldRun := findRunOfInactiveJob(ctx, cl, name, findErr)
-	wasRemoved := oldRun != nil && oldRun.Cause != saltpeter.CauseExec
+	wasRemoved := oldRun != nil && oldRun.Cause != model.CauseExec
 	if wasRemoved {
 		return notFoundErrorf("job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
@@ -113,7 +113,7 @@ func allJobNames(ctx context.Context, cl *client.Client) []string {
 // withMachineHint adds a "did you mean" hint to err if the user named a machine that is not in the run. It returns err
 // unchanged if all the names are valid, or if err is not a not-found error.
 func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
-	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	apiErr := errorWithCode(err, model.CodeNotFound)
 	if apiErr == nil || len(names) == 0 {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) targetsCommand() *cobra.Command {
@@ -62,7 +62,7 @@ func describeUnchecked(machines []string) string {
 // targetTable returns a table of the matched machines. It has a MASTER column only with Salt, and an UP column only if
 // the machines were pinged.
 func targetTable(t *api.JobTargets) *table {
-	isSalt := t.Launcher == saltpeter.LauncherSalt
+	isSalt := t.Launcher == model.LauncherSalt
 	out := &table{header: []string{"MACHINE"}, endsWithRemarks: true}
 	if isSalt {
 		out.header = append(out.header, "MASTER")
@@ -109,7 +109,7 @@ func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
 // unknownMachineText explains why the cluster doesn't know a machine. launcher says whether commands run through Salt
 // or locally.
 func unknownMachineText(launcher string) string {
-	if launcher == saltpeter.LauncherSalt {
+	if launcher == model.LauncherSalt {
 		return "unknown: no master has accepted a key"
 	}
 	return "unknown: not in local_minions"

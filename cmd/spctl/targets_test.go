@@ -9,10 +9,10 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -34,11 +34,11 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	}
 	switch {
 	case kind == "nodegroup":
-		return out, saltpeter.Errorf(saltpeter.CodeConfig,
+		return out, model.Errorf(model.CodeConfig,
 			"nodegroup: %s: salt01: target expression is not understood by salt: unknown nodegroup", targets[0]).
 			WithHint("correct targets or target_type of the job")
 	case kind == "range":
-		return out, saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could say: no Salt master is known").
+		return out, model.Errorf(model.CodeUnavailable, "no Salt master could say: no Salt master is known").
 			WithHint("see: spctl doctor")
 	case slices.Contains(targets, "nothing*"):
 		return out, nil
@@ -59,7 +59,7 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	return out, nil
 }
 
-func (f fakeSalt) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+func (f fakeSalt) MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error) {
 	matched, err := f.Match(ctx, job.TargetType, job.Targets, ping)
 	if job.TargetType == "grain" {
 		matched.Machines[0].Conflict = "Salt disagrees on whether it matches the targets"
@@ -130,8 +130,8 @@ func (fakeSalt) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, e
 func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 	t.Helper()
 	n := apitest.SampleNode()
-	job := func(name, kind, target string, f func(*saltpeter.Job)) {
-		n.AddJob(name, func(j *saltpeter.JobStatus) {
+	job := func(name, kind, target string, f func(*model.Job)) {
+		n.AddJob(name, func(j *model.JobStatus) {
 			j.Job.TargetType, j.Job.Targets = kind, []string{target}
 			if f != nil {
 				f(j.Job)
@@ -139,13 +139,13 @@ func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 		})
 	}
 	job("match", "compound", "G@role:db or L@ghost",
-		func(j *saltpeter.Job) { j.NumberOfTargets, j.Batch = 1, saltpeter.Batch{Size: 10} })
+		func(j *model.Job) { j.NumberOfTargets, j.Batch = 1, model.Batch{Size: 10} })
 	job("group", "nodegroup", "nosuch", nil)
 	job("range", "range", "%x", nil)
-	job("none", "glob", "nothing*", func(j *saltpeter.Job) { j.Group = "frozen" })
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db07", FromMillis: 1, Reason: "new disk"})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db19", FromMillis: 1, OffMillis: 2})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "frozen", FromMillis: 1, Reason: "SAN firmware"})
+	job("none", "glob", "nothing*", func(j *model.Job) { j.Group = "frozen" })
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db07", FromMillis: 1, Reason: "new disk"})
+	n.AddWindow(model.Window{Scope: model.ScopeMachine, Name: "db19", FromMillis: 1, OffMillis: 2})
+	n.AddWindow(model.Window{Scope: model.ScopeGroup, Name: "frozen", FromMillis: 1, Reason: "SAN firmware"})
 	s, err := server.New(server.Config{Node: n, Machines: fakeSalt{}, Cluster: new(fakeCluster), Now: n.Now})
 	if err != nil {
 		t.Fatal(err)
@@ -188,12 +188,12 @@ type fixedSizeFleet struct {
 
 func (f fixedSizeFleet) Match(context.Context, string, []string, bool) (api.Matched, error) {
 	if f.size < 0 {
-		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeConfig, "no such nodegroup")
+		return api.Matched{}, model.Errorf(model.CodeConfig, "no such nodegroup")
 	}
 	return api.Matched{Machines: make([]api.MatchedMachine, f.size)}, nil
 }
 
-func (f fixedSizeFleet) MatchJob(ctx context.Context, job *saltpeter.Job, ping bool) (api.Matched, error) {
+func (f fixedSizeFleet) MatchJob(ctx context.Context, job *model.Job, ping bool) (api.Matched, error) {
 	return f.Match(ctx, job.TargetType, job.Targets, ping)
 }
 
@@ -224,7 +224,7 @@ func TestStartConfirmation(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := apitest.New()
 				n.AddJob("all", nil)
-				n.AddJob("some", func(j *saltpeter.JobStatus) { j.Job.NumberOfTargets = 3 })
+				n.AddJob("some", func(j *model.JobStatus) { j.Job.NumberOfTargets = 3 })
 				s, err := server.New(server.Config{Node: n, Machines: fixedSizeFleet{size: tt.size}, Now: n.Now})
 				if err != nil {
 					t.Fatal(err)
@@ -317,7 +317,7 @@ func TestStatusShowsSaltMasters(t *testing.T) { synctest.Test(t, testStatusShows
 
 func testStatusShowsSaltMasters(t *testing.T) {
 	n, addr := serveWithFakeSalt(t)
-	n.Configure(func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherSalt })
+	n.Configure(func(s *model.Settings) { s.Launcher = model.LauncherSalt })
 	for name, args := range map[string][]string{"status-salt": {"status"}, "cluster-salt": {"cluster", "status"}} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 		apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))

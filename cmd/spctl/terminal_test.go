@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runOnTerminal runs a command line as if on a terminal, with typed as the user's input.
@@ -119,7 +119,7 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 // The exit code lets monitoring detect invalid configuration files.
 func TestStatusFailsWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
-	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []saltpeter.Problem{{Level: "error", Message: "broken"}} })
+	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []model.Problem{{Level: "error", Message: "broken"}} })
 	if code, _, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status"); code != exitFailed {
 		t.Errorf("exit %d, want exitFailed", code)
 	}
@@ -148,7 +148,7 @@ func TestDetailsSayEachThingOnceOnTerminal(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	r := n.AddRun("j", n.Now(), "db07")
-	n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(r.Num, 0, model.OK, 0)
 
 	_, job, _ := runOnTerminal(t, n, "", "jobs", "show", "j")
 	_, run, _ := runOnTerminal(t, apitest.SampleNode(), "", "runs", "show", failedRun)

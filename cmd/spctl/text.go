@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/api"
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // These are the colors and styles of text. Each value is the number in the ANSI escape sequence that selects it.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 func (c *cli) tokenCommand() *cobra.Command {
@@ -79,7 +79,7 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 		Short: "Create a token and print it; it is shown only once",
 		Args:  exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, _, err := saltpeter.ParseRoleSpec(role); err != nil {
+			if _, _, err := model.ParseRoleSpec(role); err != nil {
 				return usageErrorf("--role %v", err).
 					WithHint("viewer reads; operator also starts, kills, pauses and sets maintenance; " +
 						"admin may do everything;\n" +

@@ -8,17 +8,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // serveWithAuth serves n with token authentication. It returns the address of its network port, and that of a second
 // server that acts as its unix socket.
 func serveWithAuth(t *testing.T, n *apitest.Node) (port, socket string) {
 	t.Helper()
-	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.Configure(func(s *model.Settings) { s.Auth = "token" })
 	s, err := server.New(server.Config{Node: n, Now: n.Now, Socket: "/run/saltpeter/admin.sock"})
 	if err != nil {
 		t.Fatal(err)

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestTonightShowsMachinesInMaintenance(t *testing.T) {
@@ -19,17 +19,17 @@ func TestTonightShowsMachinesInMaintenance(t *testing.T) {
 		"hourly": {"*", []string{"db2", "web2"}},
 		"later":  {"23", []string{"db1"}},
 	} {
-		n.AddJob(job, func(s *saltpeter.JobStatus) {
+		n.AddJob(job, func(s *model.JobStatus) {
 			s.Job.Schedule.Hour = setup.hour
 			s.Job.Targets = setup.machines
 		})
 		r := n.AddRun(job, n.Now().Add(-time.Hour), setup.machines...)
 		for i := range setup.machines {
-			n.FinishTarget(r.Num, i, saltpeter.OK, 0)
+			n.FinishTarget(r.Num, i, model.OK, 0)
 		}
 	}
-	n.AddWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeMachine, Name: "db*", Pattern: true, FromMillis: n.Now().UnixMilli(),
+	n.AddWindow(model.Window{
+		Scope: model.ScopeMachine, Name: "db*", Pattern: true, FromMillis: n.Now().UnixMilli(),
 		UntilMillis: n.Now().Add(4 * time.Hour).UnixMilli(),
 	})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
@@ -43,12 +43,12 @@ func TestTonightShowsMachinesInMaintenance(t *testing.T) {
 
 func TestTonightExplainsFollowerOfPausedJob(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "9" })
-	n.AddJob("load", func(s *saltpeter.JobStatus) {
+	n.AddJob("dump", func(s *model.JobStatus) { s.Job.Schedule.Hour = "9" })
+	n.AddJob("load", func(s *model.JobStatus) {
 		s.Job.Schedule.Year = "2020"
 		s.Job.After = "dump"
 	})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
 	assertMatches(t, out, `load .* won't run: dump is paused`)
 }
@@ -63,19 +63,19 @@ func TestTonightExplainsFollowersOfJobThatRunsNowhere(t *testing.T) {
 		{"8-11", "db*", `load` + blocked},
 	} {
 		n := apitest.New()
-		n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = test.hour })
+		n.AddJob("dump", func(s *model.JobStatus) { s.Job.Schedule.Hour = test.hour })
 		r := n.AddRun("dump", n.Now().Add(-time.Hour), "db1", "db2")
-		n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
-		n.FinishTarget(r.Num, 1, saltpeter.OK, 0)
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
+		n.FinishTarget(r.Num, 0, model.OK, 0)
+		n.FinishTarget(r.Num, 1, model.OK, 0)
+		n.UpdateRun(r.Num, func(r *model.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
 		for job, predecessor := range map[string]string{"load": "dump", "mail": "load"} {
-			n.AddJob(job, func(s *saltpeter.JobStatus) {
+			n.AddJob(job, func(s *model.JobStatus) {
 				s.Job.Schedule.Year = "2020"
 				s.Job.After = predecessor
 			})
 		}
-		n.AddWindow(saltpeter.Window{
-			Scope: saltpeter.ScopeMachine, Name: test.covered, Pattern: true, FromMillis: n.Now().UnixMilli(),
+		n.AddWindow(model.Window{
+			Scope: model.ScopeMachine, Name: test.covered, Pattern: true, FromMillis: n.Now().UnixMilli(),
 			UntilMillis: n.Now().Add(4 * time.Hour).UnixMilli(),
 		})
 		_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
@@ -85,7 +85,7 @@ func TestTonightExplainsFollowersOfJobThatRunsNowhere(t *testing.T) {
 
 func TestTonightSuggestsGroup(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Group = "db" })
+	n.AddJob("dump", func(s *model.JobStatus) { s.Job.Group = "db" })
 	_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "tonight", "--group", "dbb")
 	assertMatches(t, errs, `did you mean db\?`)
 }

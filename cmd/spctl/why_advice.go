@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // chooseNextStep returns the last lines of "spctl why", which suggest at most one command that changes something. The
@@ -24,17 +24,17 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 	switch {
 	case slices.ContainsFunc(j.Problems, func(p api.JobProblem) bool { return p.Blocking }):
 		return nil // the problem's own line says how to release the job
-	case skip.Reason == saltpeter.SkipShadow.String():
+	case skip.Reason == model.SkipShadow.String():
 		return []string{"to see whether that scheduler started it: spctl shadow report"}
 	case diag.Planned != nil: // "spctl start" would lack the planned machines and parameters
 		return []string{"before you start it again, see what was planned: " + commandHint("runs show", diag.Planned.ID)}
 	case wasScheduledStartSkipped && diag.Blocker != nil && !diag.Blocker.Run.Final():
 		return []string{"if it hangs, end it: " + commandHint("kill", diag.Blocker.Run.ID)}
-	case skip.Reason == saltpeter.SkipPaused.String() && isPaused(j):
+	case skip.Reason == model.SkipPaused.String() && isPaused(j):
 		return []string{"resume it with: " + commandHint("jobs resume", j.Name)}
-	case wasScheduledStartSkipped && skip.Reason == saltpeter.SkipMaintenance.String():
+	case wasScheduledStartSkipped && skip.Reason == model.SkipMaintenance.String():
 		return []string{"once maintenance is over, start it with: " + start}
-	case skip.Reason == saltpeter.SkipOverload.String():
+	case skip.Reason == model.SkipOverload.String():
 		return nil // another start would add to the work
 	case wasScheduledStartSkipped:
 		return []string{"start it now with: " + start}
@@ -80,7 +80,7 @@ func adviceForFailuresOfSeveralRuns(ctx context.Context, cl *client.Client, diag
 // impossible, the advice says why.
 func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	r := &detail.Run
-	hasRunBefore := func(g api.MachineGroup) bool { return g.EndReason == saltpeter.ReasonRepeated.String() }
+	hasRunBefore := func(g api.MachineGroup) bool { return g.EndReason == model.ReasonRepeated.String() }
 	if slices.ContainsFunc(detail.Groups, hasRunBefore) {
 		return []string{"before you run it again, see how it ended in the job's log on each machine (wrapper_logdir)"}
 	}
@@ -146,13 +146,13 @@ func (d *jobDiagnosis) findUnmatchedFailingMachines() []string {
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
 	r := &detail.Run
-	matchedNothing := r.State == saltpeter.RunNoTargets.String() && r.Counts["total"] == 0
+	matchedNothing := r.State == model.RunNoTargets.String() && r.Counts["total"] == 0
 	if matchedNothing && isTargetingProblem(r) {
 		unmatched = r.Subset // the machines that the user asked for
 	}
 	for i := range detail.Groups {
 		g := &detail.Groups[i]
-		if g.State == saltpeter.Unmatched.String() || g.EndReason == saltpeter.ReasonNotMatched.String() {
+		if g.State == model.Unmatched.String() || g.EndReason == model.ReasonNotMatched.String() {
 			unmatched = slices.Concat(unmatched, g.Machines)
 		}
 	}

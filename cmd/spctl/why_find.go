@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // findRunOrSkip looks up the job's run in the given period. If the job was skipped instead, it returns a JobSkip. Both
@@ -121,7 +121,7 @@ func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, peri
 	if period.from.Equal(period.to) {
 		slices.Reverse(runs) // the oldest run is the closest to that moment
 	}
-	i := slices.IndexFunc(runs, func(r api.Run) bool { return r.Cause != saltpeter.CauseTick })
+	i := slices.IndexFunc(runs, func(r api.Run) bool { return r.Cause != model.CauseTick })
 	if i < 0 {
 		return nil, err
 	}

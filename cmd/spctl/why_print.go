@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // printDiagnosis prints the result of "spctl why" as text. due is the time given with --at, if any.
@@ -135,12 +135,12 @@ func (c *cli) describeOpenFailures(diag *jobDiagnosis) (lines []string) {
 // describeSkip returns lines that explain the skipped start in diag.Skip.
 func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	skip := diag.Skip
-	if skip.Reason == saltpeter.SkipShadow.String() {
+	if skip.Reason == model.SkipShadow.String() {
 		return []string{"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)"}
 	}
 
 	shown := *skip
-	isByCurrentPause := skip.Reason == saltpeter.SkipPaused.String() && isPaused(&diag.Job) &&
+	isByCurrentPause := skip.Reason == model.SkipPaused.String() && isPaused(&diag.Job) &&
 		diag.Job.Paused.From <= skip.First
 	if c.stdoutTTY && isByCurrentPause { // an earlier line has described the pause
 		shown.Detail = ""
@@ -182,24 +182,24 @@ func (c *cli) skipSummaryLine(skip *api.JobSkip) string {
 // describeSkipCause says why a start was skipped and where to look for more. It may return "".
 func describeSkipCause(j *api.Job, skip *api.JobSkip) string {
 	switch skip.Reason {
-	case saltpeter.SkipMaintenance.String():
+	case model.SkipMaintenance.String():
 		return "a maintenance was on; see what is still on: spctl maintenance"
-	case saltpeter.SkipPaused.String():
+	case model.SkipPaused.String():
 		if !isPaused(j) {
 			return "the job was paused; the pause has ended"
 		}
 		return ""
-	case saltpeter.SkipOverlap.String():
+	case model.SkipOverlap.String():
 		return "the previous run was still running; see: " + commandHint("runs", skip.Job)
-	case saltpeter.SkipMissed.String():
+	case model.SkipMissed.String():
 		return "no node could start it in time (misfire_grace); see: spctl events --topics cluster"
-	case saltpeter.SkipNoLauncher.String():
+	case model.SkipNoLauncher.String():
 		return "nothing could start it on machines; see: spctl doctor"
-	case saltpeter.SkipOverload.String():
+	case model.SkipOverload.String():
 		return "the cluster had too much work to start its earlier runs; see: spctl cluster health"
-	case saltpeter.SkipRecovered.String():
+	case model.SkipRecovered.String():
 		return "the cluster was recovered, and has no record of that start; check the machines before you repeat it"
-	case saltpeter.SkipChanged.String():
+	case model.SkipChanged.String():
 		return "the job was changed or removed before the start; see: spctl config history"
 	default:
 		return ""

@@ -3,9 +3,9 @@ package main
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // diagnoseRemovedJob implements "spctl why" for a job that is not in the configuration but still has runs in the
@@ -16,7 +16,7 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 	var lines []string
 
 	// The runs of "spctl exec" also get here, because their job is not in the configuration either.
-	if newest.Cause == saltpeter.CauseExec {
+	if newest.Cause == model.CauseExec {
 		lines = append(lines, "one-off commands belong to no job; see: "+commandHint("runs", newest.Job))
 		if due.isZero() { // one-off commands are never due, so none of them matches --at
 			run = newest

@@ -3,9 +3,9 @@ package main
 import (
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // describeRun returns lines that describe a run's result, and say where to look for more.
@@ -16,7 +16,7 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 		lines = append(lines, "it waits for "+detail.WaitsFor)
 	}
 	for i := range detail.Groups {
-		if group := &detail.Groups[i]; group.State != saltpeter.OK.String() {
+		if group := &detail.Groups[i]; group.State != model.OK.String() {
 			lines = append(lines, machineGroupLine(group))
 		}
 	}
@@ -34,7 +34,7 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 	if advice := jobChangeAdvice(r); advice != "" {
 		lines = append(lines, advice)
 	}
-	if failures.waitedTooLong || r.EndReason == saltpeter.ReasonTooLate.String() {
+	if failures.waitedTooLong || r.EndReason == model.ReasonTooLate.String() {
 		lines = append(lines,
 			"see what it waited for: spctl status; spctl resources; "+commandHint("runs", r.Job)+
 				"; or raise start_within")
@@ -90,18 +90,18 @@ type machineFailures struct {
 func summarizeMachineFailures(groups []api.MachineGroup) (failures machineFailures) {
 	for i := range groups {
 		group := &groups[i]
-		state, known := saltpeter.ParseTargetState(group.State)
+		state, known := model.ParseTargetState(group.State)
 		if !known || !state.IsUnsuccessful() {
 			continue
 		}
 
-		if group.EndReason != saltpeter.ReasonNotMatched.String() {
+		if group.EndReason != model.ReasonNotMatched.String() {
 			failures.canRerun = true
 		}
-		if group.EndReason == saltpeter.ReasonTooLate.String() {
+		if group.EndReason == model.ReasonTooLate.String() {
 			failures.waitedTooLong = true
 		}
-		neverStarted := state == saltpeter.Unreachable || state == saltpeter.NotStarted
+		neverStarted := state == model.Unreachable || state == model.NotStarted
 		if !neverStarted {
 			failures.hasOutput = true
 		} else if group.EndReason == "" && failures.machineToDiagnose == "" {
@@ -141,10 +141,10 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 // isTargetingProblem reports whether a run reached no machine, and the job's target expression may be the cause.
 func isTargetingProblem(r *api.Run) bool {
 	// EndReason is set only in special cases, such as a run that was canceled or was too late.
-	skippedCount := r.Counts[saltpeter.InMaintenance.String()] + r.Counts[saltpeter.Overlapping.String()]
+	skippedCount := r.Counts[model.InMaintenance.String()] + r.Counts[model.Overlapping.String()]
 	hasOtherCause := r.EndReason != "" || skippedCount > 0
 	if hasOtherCause {
 		return false
 	}
-	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
+	return r.State == model.RunNoTargets.String() || r.State == model.RunLaunchFailed.String()
 }

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // If a start was skipped because of an earlier run, spctl why describes that run. It does not suggest spctl logs for
@@ -17,9 +17,9 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.FinishTarget(run.Num, 0, saltpeter.Unreachable, 255)
-	n.AddSkips("sync", saltpeter.Skip{
-		Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID,
+	n.FinishTarget(run.Num, 0, model.Unreachable, 255)
+	n.AddSkips("sync", model.Skip{
+		Reason: model.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID,
 	})
 	addr := serve(t, n)
 	code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "sync")
@@ -43,7 +43,7 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 // spctl why explains why a job is not due on a given day, whether that day is in the past or the future.
 func TestWhyExplainsDayOff(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("patch", func(j *saltpeter.JobStatus) {
+	n.AddJob("patch", func(j *model.JobStatus) {
 		j.Job.Schedule.Hour = "3"
 		j.Job.Schedule.Dow = "sat"
 		j.Job.Schedule.Except = "holidays(2026-12-26),2026-11-21"
@@ -73,11 +73,11 @@ func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	failed := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.FinishTarget(failed.Num, 0, saltpeter.OK, 0)
-	n.FinishTarget(failed.Num, 1, saltpeter.Failed, 3)
+	n.FinishTarget(failed.Num, 0, model.OK, 0)
+	n.FinishTarget(failed.Num, 1, model.Failed, 3)
 	healthy := n.AddRun("sync", n.Now().Add(-time.Minute), "web1")
 	n.MakePartial(healthy.Num)
-	n.FinishTarget(healthy.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(healthy.Num, 0, model.OK, 0)
 	addr := serve(t, n)
 	for command, want := range map[string]string{
 		"jobs":      "ok on 1, still fails on web2",
@@ -100,8 +100,8 @@ func TestLogsWhenNoMachineStarted(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.FinishTarget(run.Num, 0, saltpeter.Unreachable, 255)
-	n.FinishTarget(run.Num, 1, saltpeter.NotStarted, 254)
+	n.FinishTarget(run.Num, 0, model.Unreachable, 255)
+	n.FinishTarget(run.Num, 1, model.NotStarted, 254)
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", "sync")
 	if code != 0 || out != "" || !strings.HasSuffix(errs, "started on none of these machines; see: spctl why sync\n") {
 		t.Errorf("exit %d, want 0, no output and a hint to run spctl why\n%s%s", code, out, errs)
@@ -110,19 +110,19 @@ func TestLogsWhenNoMachineStarted(t *testing.T) {
 
 func TestCommandsFindOldRuns(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "2", "0" })
+	n.AddJob("dump", func(s *model.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "2", "0" })
 	today := n.Now().Truncate(24 * time.Hour).Add(2 * time.Hour)
-	var old *saltpeter.Run
+	var old *model.Run
 	for ago := 30; ago >= 0; ago-- {
 		r := n.AddRun("dump", today.AddDate(0, 0, -ago), "db1")
 		if ago != 20 {
-			finishRunAt(n, r, saltpeter.OK, "", today.AddDate(0, 0, -ago).Add(time.Minute))
+			finishRunAt(n, r, model.OK, "", today.AddDate(0, 0, -ago).Add(time.Minute))
 			continue
 		}
 		old = r
-		finishRunAt(n, r, saltpeter.Failed, "", today.AddDate(0, 0, -ago).Add(time.Hour))
+		finishRunAt(n, r, model.Failed, "", today.AddDate(0, 0, -ago).Add(time.Hour))
 		// The run started late, and its output has been deleted.
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+		n.UpdateRun(r.Num, func(r *model.Run) {
 			r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true
 		})
 	}
@@ -159,8 +159,8 @@ func TestWhyFindsManualRunByTime(t *testing.T) {
 	n.AddJob("sync", nil)
 	began := n.Now().Add(-97 * time.Minute)
 	run := n.AddRun("sync", began, "web1")
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
-		r.Cause = saltpeter.CauseManual
+	n.UpdateRun(run.Num, func(r *model.Run) {
+		r.Cause = model.CauseManual
 		r.Tick = 0
 	})
 	addr := serve(t, n)
@@ -177,7 +177,7 @@ func TestWhyReportsInvalidConfiguration(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []saltpeter.Problem{
+		s.Problems = []model.Problem{
 			{File: "a.yaml", Line: 1, Level: "error", Path: "newer.min", Message: "out of range"},
 			{File: "b.yaml", Line: 2, Level: "error", Path: "new.hour", Message: "out of range"},
 		}
@@ -196,8 +196,8 @@ func TestWhyQuotesMaintenanceOfEachMachine(t *testing.T) {
 	machines := []string{"web-01", "web-02"}
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), machines...)
 	for i, machine := range machines {
-		n.UpdateTarget(run.Num, i, func(target *saltpeter.Target) {
-			target.State = saltpeter.InMaintenance
+		n.UpdateTarget(run.Num, i, func(target *model.Target) {
+			target.State = model.InMaintenance
 			target.Text = `maintenance of machine "` + machine + `" by mira (new disks)`
 		})
 	}
@@ -225,51 +225,51 @@ func TestWhyExplainsTimeBeforeJobWasDefined(t *testing.T) {
 func TestWhyNamesBlockedPredecessor(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("export", nil)
-	addFinishedRun(n, "export", time.Hour, saltpeter.Failed, "")
+	addFinishedRun(n, "export", time.Hour, model.Failed, "")
 	for name, predecessor := range map[string]string{"load": "export", "mail": "load"} {
-		n.AddJob(name, func(s *saltpeter.JobStatus) {
+		n.AddJob(name, func(s *model.JobStatus) {
 			s.Job.Schedule.Year = "2020"
 			s.Job.After = predecessor
 		})
 	}
 	assertCommandPrints(t, n, "why mail", 0, "it follows export, which is failing on db07; see: spctl why export")
-	n.AddJob("load", func(s *saltpeter.JobStatus) {
+	n.AddJob("load", func(s *model.JobStatus) {
 		s.Job.After = "export"
-		s.Paused = &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "load", Pause: true, FromMillis: 1}
+		s.Paused = &model.Window{Scope: model.ScopeJob, Name: "load", Pause: true, FromMillis: 1}
 	})
 	assertCommandPrints(t, n, "why mail", 0, "it follows load, which is paused")
 	assertCommandPrints(t, n, "why mail --at 06:30", 0, "was not started by load then")
-	n.AddJob("load", func(s *saltpeter.JobStatus) {
+	n.AddJob("load", func(s *model.JobStatus) {
 		s.Job.After = "export"
-		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: 2} // it has ended
+		s.Paused = &model.Window{Pause: true, FromMillis: 1, UntilMillis: 2} // it has ended
 	})
 	assertCommandPrints(t, n, "why mail", 0, "it follows export, which is failing")
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "export", FromMillis: 1})
+	n.AddWindow(model.Window{Scope: model.ScopeJob, Name: "export", FromMillis: 1})
 	assertCommandPrints(t, n, "why load", 0, "it follows export, which is in maintenance")
 }
 
 func TestWhyReportsThatPartialRunStartsNoFollower(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("export", nil)
-	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.After = "export" })
+	n.AddJob("load", func(s *model.JobStatus) { s.Job.After = "export" })
 	r := n.AddRun("export", n.Now().Add(-time.Hour), "db07")
-	n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
-	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Machines = []string{"db07"} })
+	n.FinishTarget(r.Num, 0, model.OK, 0)
+	n.UpdateRun(r.Num, func(r *model.Run) { r.Machines = []string{"db07"} })
 	assertCommandPrints(t, n, "why load", 0, "it follows export, which last ran on only some machines")
 }
 
 func TestNextStartAfterPauseIsShown(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) {
-		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(time.Minute).UnixMilli()}
+	n.AddJob("dump", func(s *model.JobStatus) {
+		s.Paused = &model.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(time.Minute).UnixMilli()}
 	})
 	assertCommandPrints(t, n, "why dump", 0, "next: in 55m (paused now)")
 }
 
 func TestWhyOmitsExpiredPause(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) {
-		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(-time.Second).UnixMilli()}
+	n.AddJob("dump", func(s *model.JobStatus) {
+		s.Paused = &model.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(-time.Second).UnixMilli()}
 	})
 	if out := assertCommandPrints(t, n, "why dump", 0, "next: in 55m"); strings.Contains(out, "pause") {
 		t.Errorf("an expired pause is reported:\n%s", out)
@@ -278,7 +278,7 @@ func TestWhyOmitsExpiredPause(t *testing.T) {
 
 func TestResumeIsAdvisedOnlyDuringPause(t *testing.T) {
 	skip := &api.JobSkip{Job: "dump"}
-	skip.Reason = saltpeter.SkipPaused.String()
+	skip.Reason = model.SkipPaused.String()
 	for pause, want := range map[*api.Window]string{
 		nil: "start it now", {Active: false}: "start it now", {Active: true}: "spctl jobs resume dump",
 	} {

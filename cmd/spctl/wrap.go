@@ -6,7 +6,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	plaintext "github.com/syscollective/saltpeter/internal/plain"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Prose is wrapped at the terminal's width, within these limits. defaultTextWidth applies if there is no terminal.

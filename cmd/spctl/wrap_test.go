@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestMessagesWrapBetweenWords(t *testing.T) {
@@ -51,7 +51,7 @@ func TestMessagesAndHelpFitTerminal(t *testing.T) {
 func TestScriptKeepsItsLinesOnTerminal(t *testing.T) {
 	long := "echo" + strings.Repeat(" word", 30)
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Command = "cd /srv\n" + long + "\n" })
+	n.AddJob("dump", func(s *model.JobStatus) { s.Job.Command = "cd /srv\n" + long + "\n" })
 
 	_, out, _ := runOnTerminal(t, n, "", "runs", "show", n.AddRun("dump", n.Now(), "db07").ID)
 

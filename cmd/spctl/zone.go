@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/units"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model/zones"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // timeZoneFlags holds the flags that select the time zone for displaying and parsing times.

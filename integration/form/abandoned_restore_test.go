@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -62,7 +62,7 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 	if err != nil || got.Value.Epoch != wantEpoch || got.Value.LeftOut != 0 || got.Value.Reached != 3 {
 		t.Fatalf("restore = %+v, %v, want epoch %d on 3 nodes with nothing left out", got.Value, err, wantEpoch)
 	}
-	if err := finishSlowRestore(); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if err := finishSlowRestore(); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("slow restore = %v, want CodeConflict", err)
 	}
 	for i := 1; i <= 3; i++ {

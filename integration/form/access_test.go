@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -72,7 +72,7 @@ func (tc *testCluster) revokeToken(i int, name string) {
 	tc.t.Helper()
 	ctx := tc.t.Context()
 	_, err := retry(ctx, func() (client.Answer[api.Token], error) { return tc.nodes[i].RevokeToken(ctx, name) })
-	if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		tc.t.Fatal(err)
 	}
 }
@@ -112,7 +112,7 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 		tc.revokeToken((round+1)%3+1, name)
 		for i := 1; i <= 3; i++ {
 			identity, err := tc.whoami(i, secret)
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnauthenticated {
+			if model.CodeOf(err) != model.CodeUnauthenticated {
 				t.Fatalf("round %d, n%d: revoked token = %+v, %v, want CodeUnauthenticated", round, i, identity, err)
 			}
 		}
@@ -120,7 +120,7 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 	viewer, operator := tc.createToken(1, "eye", "viewer"), tc.createToken(1, "ci", "operator")
 	viewerNode := &testNode{Client: tc.tokenClient(follower, viewer)}
 	_, err := viewerNode.Start(t.Context(), client.Start{Job: "long", Key: "viewer"})
-	if saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
+	if model.CodeOf(err) != model.CodeForbidden {
 		t.Errorf("start as a viewer = %v, want CodeForbidden", err)
 	}
 	tc.assertActorsRecorded(leader, follower, operator)
@@ -169,7 +169,7 @@ func (tc *testCluster) assertTokenWorksWithoutLeader(token string) {
 		tc.t.Errorf("stale read without a leader failed: %v", err)
 	}
 	_, err := isolated.Start(tc.t.Context(), client.Start{Job: "long"})
-	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if model.CodeOf(err) != model.CodeNoLeader {
 		tc.t.Errorf("write without a leader = %v, want CodeNoLeader", err)
 	}
 	for i := 2; i <= 3; i++ {

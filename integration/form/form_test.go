@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -39,7 +39,7 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 	initializedAt := time.Now()
 	leader := tc.waitHealthy(2)
 	t.Logf("three voters after init: %s", time.Since(initializedAt).Round(time.Millisecond))
-	if _, err := tc.nodes[3].InitCluster(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := tc.nodes[3].InitCluster(t.Context()); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("init on a member = %v, want CodeConflict", err)
 	}
 	tc.waitForFirstTick()
@@ -96,7 +96,7 @@ func (tc *testCluster) replaceNode(i int, join string) {
 	other := tc.nodes[i%3+1]
 	ctx := tc.t.Context()
 	_, err := retry(ctx, func() (client.Answer[api.Removed], error) { return other.RemoveMember(ctx, name, false) })
-	if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if model.CodeOf(err) != model.CodeConflict {
 		tc.t.Errorf("removing 1 of 3 members without force = %v, want CodeConflict", err)
 	}
 	// The leader refuses a removal while another member is slow to answer.
@@ -291,7 +291,7 @@ func TestFormerStandaloneNodesWaitForInit(t *testing.T) {
 		return len(got.Items) > 0 && got.Items[0].ID != last[1], err
 	})
 	waitForFormingStatus(2, "its data directory belongs to cluster")
-	if got, err := tc.nodes[2].InitCluster(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if got, err := tc.nodes[2].InitCluster(t.Context()); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("second InitCluster = %+v, %v, want CodeConflict", got.Value, err)
 	}
 	tc.stopNode(2, syscall.SIGTERM)

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func (tc *testCluster) spctlCommand(i int, args ...string) *exec.Cmd {
@@ -108,7 +108,7 @@ func TestSaveAndRestore(t *testing.T) {
 	if !strings.Contains(out, "restored on 2/3 nodes (epoch 2") {
 		t.Errorf("restore output = %s, want 2/3 nodes restored in epoch 2", out)
 	}
-	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("reading a run newer than the backup = %v, want CodeNotFound", err)
 	}
 	got, err := tc.nodes[leader].Run(t.Context(), run)

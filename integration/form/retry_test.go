@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -24,7 +24,7 @@ func retry[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	defer cancel()
 	for {
 		result, err := call()
-		if err == nil || !api.Retryable(saltpeter.CodeOf(err)) || !sleep.For(ctx, 100*time.Millisecond) {
+		if err == nil || !api.Retryable(model.CodeOf(err)) || !sleep.For(ctx, 100*time.Millisecond) {
 			return result, err
 		}
 	}

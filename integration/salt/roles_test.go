@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // newRoleEnv returns two masters and two minions. The job "role" runs on the holder of a pillar role, which is m1.
@@ -61,7 +61,7 @@ func (e *testEnv) assertRoleRun(wantExecuted, wantFailure string) {
 
 func TestRoleThatHighstateMovesFailsUntilRefresh(t *testing.T) {
 	t.Parallel()
-	for _, launch := range []string{"cmd.run_all", saltpeter.SaltLaunchModule} {
+	for _, launch := range []string{"cmd.run_all", model.SaltLaunchModule} {
 		t.Run(launch, func(t *testing.T) {
 			t.Parallel()
 			env := newRoleEnv(t, launch)

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // eventCaughtUp counts the commands that catch-up runs started.
@@ -15,7 +15,7 @@ const eventCaughtUp = "caught-up"
 func (w *world) checkCatchUpRuns(log []*committedEntry, view *fsm.View) {
 	for _, entry := range log {
 		for _, run := range entry.deferredRuns {
-			if run.Cause == saltpeter.CauseCatchUp {
+			if run.Cause == model.CauseCatchUp {
 				w.checkCatchUpRun(entry, &run, view)
 			}
 		}
@@ -23,7 +23,7 @@ func (w *world) checkCatchUpRuns(log []*committedEntry, view *fsm.View) {
 }
 
 // checkCatchUpRun checks the catch-up run that entry created.
-func (w *world) checkCatchUpRun(entry *committedEntry, run *saltpeter.Run, view *fsm.View) {
+func (w *world) checkCatchUpRun(entry *committedEntry, run *model.Run, view *fsm.View) {
 	w.history.countEvent("catch-up-run")
 	scheduled, ok := view.RunByID(run.Parent)
 	if !ok || scheduled.Tick == 0 || len(run.Machines) == 0 {
@@ -46,7 +46,7 @@ func (w *world) checkCatchUpRun(entry *committedEntry, run *saltpeter.Run, view 
 			if target.wasGrantedBefore(entry.index) {
 				w.history.failf("G1", "%s catches up on %s, which %s had already reached", run.ID, machine, target.run)
 			}
-			if target.ref.Run < run.Num && target.latest.State == saltpeter.Unreachable {
+			if target.ref.Run < run.Num && target.latest.State == model.Unreachable {
 				wasUnreachable = true
 			}
 		}
@@ -59,7 +59,7 @@ func (w *world) checkCatchUpRun(entry *committedEntry, run *saltpeter.Run, view 
 // wasGrantedBefore reports whether an entry before index gave the target permission to start.
 func (h *targetHistory) wasGrantedBefore(index uint64) bool {
 	return slices.ContainsFunc(h.changes, func(c stateChange) bool {
-		return c.state == saltpeter.Granted && c.index < index
+		return c.state == model.Granted && c.index < index
 	})
 }
 
@@ -75,14 +75,14 @@ func (w *world) checkStartsPerScheduledTime(view *fsm.View) {
 		if len(chain) == 0 {
 			continue // checkExecutions reports this
 		}
-		if chain[0].Cause == saltpeter.CauseCatchUp {
+		if chain[0].Cause == model.CauseCatchUp {
 			w.history.countEvent(eventCaughtUp)
 		}
 		key := targetKey{chain[len(chain)-1].ID, exec.machine}
 		previous := lastRun[key]
 		lastRun[key] = exec.run
-		retriesPrevious := chain[0].Cause == saltpeter.CauseRetry &&
-			slices.ContainsFunc(chain, func(r *saltpeter.Run) bool { return r.ID == previous })
+		retriesPrevious := chain[0].Cause == model.CauseRetry &&
+			slices.ContainsFunc(chain, func(r *model.Run) bool { return r.ID == previous })
 		if previous != "" && !retriesPrevious {
 			w.history.failf("G1", "%s started the command for %s twice, in %s and in %s",
 				exec.machine, key.run, previous, exec.run)
@@ -91,14 +91,14 @@ func (w *world) checkStartsPerScheduledTime(view *fsm.View) {
 }
 
 // runAndPredecessors returns the run with the given ID, then the run that it retries or catches up on, and so on.
-func runAndPredecessors(view *fsm.View, id string) (chain []*saltpeter.Run) {
+func runAndPredecessors(view *fsm.View, id string) (chain []*model.Run) {
 	for {
 		run, ok := view.RunByID(id)
 		if !ok {
 			return chain
 		}
 		chain = append(chain, run)
-		if run.Cause != saltpeter.CauseRetry && run.Cause != saltpeter.CauseCatchUp {
+		if run.Cause != model.CauseRetry && run.Cause != model.CauseCatchUp {
 			return chain
 		}
 		id = run.Parent

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // dueAfterMarker appears in the detail of a skip if the skipped start was triggered by another job's run. The ID of
@@ -14,8 +14,8 @@ const dueAfterMarker = "; due after "
 
 // scheduledSkips returns the skips of scheduled ticks, without those of planned starts and of starts that another job
 // triggered.
-func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
-	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool {
+func scheduledSkips(skips []model.Skip) []model.Skip {
+	return slices.DeleteFunc(slices.Clone(skips), func(s model.Skip) bool {
 		return strings.Contains(s.Detail, dueAfterMarker) || strings.Contains(s.Detail, plannedByMarker)
 	})
 }
@@ -32,7 +32,7 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 		wasRemoved := w.files.wasRemoved(j.name, j.after)
 		startsByParent := w.countStartsByParent(view, j.name)
 		hasNewerRun := false
-		view.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
+		view.RunsOfJob(j.after, 0, func(r *model.Run) bool {
 			starts := startsByParent[r.ID]
 			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 			tooManyStarts := starts > 1 || (starts > 0 && !r.Followed)
@@ -41,7 +41,7 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
 					r.ID, r.State, r.Followed, j.name, starts)
 			}
-			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r) &&
+			succeeded := r.State == model.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r) &&
 				!skippedFailingMachine(view, r)
 			isOvertaken := hasCorrectedResult(view, r) && hasNewerRun
 			if starts == 0 && !wasRemoved && forAllMachines && succeeded && !isOvertaken {
@@ -56,10 +56,10 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 // skippedFailingMachine reports whether r skipped a busy machine whose latest result was a failure when r ended. The
 // dependent jobs then don't start.
 // docs/chains.md: "verify doesn't start if backup has skipped a busy machine on which it is failing."
-func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
-	latest := map[string]saltpeter.Target{}
-	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
-		view.TargetsOf(other.Num, 0, func(t saltpeter.Target) bool {
+func skippedFailingMachine(view *fsm.View, r *model.Run) (found bool) {
+	latest := map[string]model.Target{}
+	view.RunsOfJob(r.Job, 0, func(other *model.Run) bool {
+		view.TargetsOf(other.Num, 0, func(t model.Target) bool {
 			isResult := other.State.Final() && other.EndedMillis <= r.EndedMillis && !t.State.IsSkipped()
 			if isResult && other.Num > latest[t.Machine].Ref.Run {
 				latest[t.Machine] = t
@@ -68,9 +68,9 @@ func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
 		})
 		return true
 	})
-	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 		result, hasResult := latest[t.Machine]
-		found = t.State == saltpeter.Overlapping && hasResult && result.State != saltpeter.OK
+		found = t.State == model.Overlapping && hasResult && result.State != model.OK
 		return !found
 	})
 	return found
@@ -80,13 +80,13 @@ func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
 // r ended. The dependent jobs may then wait for the machines of the catch-up run.
 // For a catch-up run, fsm/DESIGN.md: "If it fails on a machine, even before the command starts, it takes over the
 // retries there."
-func retriesRunWithFailedCatchUp(view *fsm.View, r *saltpeter.Run) (found bool) {
-	if r.Cause != saltpeter.CauseRetry {
+func retriesRunWithFailedCatchUp(view *fsm.View, r *model.Run) (found bool) {
+	if r.Cause != model.CauseRetry {
 		return false
 	}
-	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
-		isCatchUp := other.Cause == saltpeter.CauseCatchUp && other.Parent == r.Attempt.First
-		found = isCatchUp && other.State == saltpeter.RunFailed && other.EndedMillis <= r.EndedMillis
+	view.RunsOfJob(r.Job, 0, func(other *model.Run) bool {
+		isCatchUp := other.Cause == model.CauseCatchUp && other.Parent == r.Attempt.First
+		found = isCatchUp && other.State == model.RunFailed && other.EndedMillis <= r.EndedMillis
 		return !found
 	})
 	return found
@@ -96,8 +96,8 @@ func retriesRunWithFailedCatchUp(view *fsm.View, r *saltpeter.Run) (found bool) 
 // that run.
 func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]int {
 	startsByParent := map[string]int{}
-	view.RunsOfJob(jobName, 0, func(r *saltpeter.Run) bool {
-		if r.Cause == saltpeter.CauseAfter {
+	view.RunsOfJob(jobName, 0, func(r *model.Run) bool {
+		if r.Cause == model.CauseAfter {
 			startsByParent[r.Parent]++
 			w.history.countEvent("started-after")
 		}
@@ -116,8 +116,8 @@ func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]i
 // may have become ok only when a lost machine reported back, and by then another run may have decided whether the
 // dependent jobs start.
 // docs/chains.md: "Nor does it start for a late result, if a newer full start already has its result."
-func hasCorrectedResult(view *fsm.View, r *saltpeter.Run) (found bool) {
-	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+func hasCorrectedResult(view *fsm.View, r *model.Run) (found bool) {
+	view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 		found = found || t.Replaced
 		return true
 	})

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // windowModel is the simulation's own model of the maintenance windows and pauses. It is updated with each command in
@@ -15,7 +15,7 @@ type windowModel struct {
 
 // window is one maintenance window or pause in a windowModel.
 type window struct {
-	scope       saltpeter.Scope
+	scope       model.Scope
 	name        string
 	pause       bool
 	fromFiles   bool
@@ -41,16 +41,16 @@ func (m *windowModel) apply(cmd fsm.Command, result any, millis int64) {
 		if _, accepted := result.(fsm.Done); accepted && c.Last {
 			m.windows = slices.DeleteFunc(m.windows, func(w *window) bool { return w.fromFiles })
 			for _, machineName := range c.Maintenance.Machines {
-				m.windows = append(m.windows, &window{saltpeter.ScopeMachine, machineName, false, true, millis, 0})
+				m.windows = append(m.windows, &window{model.ScopeMachine, machineName, false, true, millis, 0})
 			}
 			if c.Maintenance.Global {
-				m.windows = append(m.windows, &window{saltpeter.ScopeAll, "", false, true, millis, 0})
+				m.windows = append(m.windows, &window{model.ScopeAll, "", false, true, millis, 0})
 			}
 		}
 	}
 }
 
-func (m *windowModel) remove(scope saltpeter.Scope, name string, pause, fromFiles bool) {
+func (m *windowModel) remove(scope model.Scope, name string, pause, fromFiles bool) {
 	m.windows = slices.DeleteFunc(m.windows, func(w *window) bool {
 		return w.scope == scope && w.name == name && w.pause == pause && w.fromFiles == fromFiles
 	})
@@ -59,8 +59,8 @@ func (m *windowModel) remove(scope saltpeter.Scope, name string, pause, fromFile
 func (w *window) activeAt(millis int64) bool { return w.untilMillis == 0 || millis < w.untilMillis }
 
 func (w *window) coversJob(job string) bool {
-	return w.scope == saltpeter.ScopeAll || (w.scope == saltpeter.ScopeJob && w.name == job) ||
-		(w.scope == saltpeter.ScopeGroup && w.name == "jobs")
+	return w.scope == model.ScopeAll || (w.scope == model.ScopeJob && w.name == job) ||
+		(w.scope == model.ScopeGroup && w.name == "jobs")
 }
 
 // findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts and retries, so
@@ -86,7 +86,7 @@ func (m *windowModel) findCoveringTicks(job string, first, last int64) *window {
 
 func (m *windowModel) findForMachine(name string, millis int64) *window {
 	for _, w := range m.windows {
-		if w.scope == saltpeter.ScopeMachine && w.name == name && w.activeAt(millis) {
+		if w.scope == model.ScopeMachine && w.name == name && w.activeAt(millis) {
 			return w
 		}
 	}
@@ -96,10 +96,10 @@ func (m *windowModel) findForMachine(name string, millis int64) *window {
 // checkMaintenance checks that nothing starts while a committed maintenance window covers it (G5). The log determines
 // the order of windows and starts.
 func (w *world) checkMaintenance(log []*committedEntry) {
-	model := &windowModel{}
+	windows := &windowModel{}
 	seenRuns := map[uint64]bool{}
-	granted := map[saltpeter.TargetRef]bool{}
-	launched := map[saltpeter.LaunchID]bool{}
+	granted := map[model.TargetRef]bool{}
+	launched := map[model.LaunchID]bool{}
 	for _, entry := range log {
 		for i, cmd := range entry.cmds {
 			millis := entry.envelopes[i].Millis
@@ -107,9 +107,9 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 			case *fsm.ClaimRuns:
 				res, _ := entry.results[i].(fsm.ClaimRunsResult)
 				for n, r := range res.Results {
-					if r.Outcome == saltpeter.ClaimRun && !seenRuns[r.Run] {
+					if r.Outcome == model.ClaimRun && !seenRuns[r.Run] {
 						seenRuns[r.Run] = true
-						if win := model.findForJob(c.Claims[n].Job, true, millis); win != nil {
+						if win := windows.findForJob(c.Claims[n].Job, true, millis); win != nil {
 							w.history.failf("G5", "%s was claimed at %d under %+v", r.RunID, entry.index, *win)
 						}
 					}
@@ -117,7 +117,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 			case *fsm.StartRun:
 				if r, ok := entry.results[i].(fsm.RunStarted); ok && !seenRuns[r.Run] && c.Request.At == 0 {
 					seenRuns[r.Run] = true
-					if win := model.findForJob(c.Request.Job, false, millis); win != nil {
+					if win := windows.findForJob(c.Request.Job, false, millis); win != nil {
 						w.history.failf("G5", "%s was started manually at %d under %+v", r.RunID, entry.index, *win)
 					}
 				}
@@ -126,37 +126,39 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 				for n, num := range res.Runs {
 					if job := w.jobOfRun(c.Runs[n]); num != 0 && !seenRuns[num] {
 						seenRuns[num] = true
-						if win := model.findForJob(job, true, millis); win != nil {
+						if win := windows.findForJob(job, true, millis); win != nil {
 							w.history.failf("G5", "run %d of %s was begun as a retry at %d under %+v",
 								num, job, entry.index, *win)
 						}
 					}
 				}
 			case *fsm.CatchUp, *fsm.StartPlanned:
-				w.checkDeferredRunMaintenance(model, entry, cmd, millis)
+				w.checkDeferredRunMaintenance(windows, entry, cmd, millis)
 			case *fsm.LaunchBatch, *fsm.SetTargets:
-				w.checkLaunchMaintenance(model, launched, entry, i)
+				w.checkLaunchMaintenance(windows, launched, entry, i)
 			case *fsm.StartTarget:
 				if r, ok := entry.results[i].(fsm.GrantResult); ok && r.Granted && !granted[c.Ask.Ref] {
 					granted[c.Ask.Ref] = true
-					if win := model.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
+					if win := windows.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
 						w.history.failf("G5", "run %d on %s was granted at %d under %+v",
 							c.Ask.Ref.Run, c.Ask.Sight.Machine, entry.index, *win)
 					}
 				}
 			}
-			model.apply(cmd, entry.results[i], millis)
+			windows.apply(cmd, entry.results[i], millis)
 		}
 	}
 }
 
 // checkDeferredRunMaintenance checks that cmd, a CatchUp or StartPlanned command of entry, created no run under
 // maintenance. A pause blocks catch-up runs. For a planned start, docs/schedules.md: "A pause doesn't prevent it."
-func (w *world) checkDeferredRunMaintenance(model *windowModel, entry *committedEntry, cmd fsm.Command, millis int64) {
+func (w *world) checkDeferredRunMaintenance(
+	windows *windowModel, entry *committedEntry, cmd fsm.Command, millis int64,
+) {
 	isCatchUp := cmd.Code() == fsm.CodeCatchUp
 	for _, run := range entry.deferredRuns {
-		createdByCommand := run.ClaimedMillis == millis && isCatchUp == (run.Cause == saltpeter.CauseCatchUp)
-		if win := model.findForJob(run.Job, isCatchUp, millis); win != nil && createdByCommand {
+		createdByCommand := run.ClaimedMillis == millis && isCatchUp == (run.Cause == model.CauseCatchUp)
+		if win := windows.findForJob(run.Job, isCatchUp, millis); win != nil && createdByCommand {
 			w.history.failf("G5", "%s (%s) was created at %d under %+v", run.ID, run.Cause, entry.index, *win)
 		}
 	}
@@ -164,7 +166,7 @@ func (w *world) checkDeferredRunMaintenance(model *windowModel, entry *committed
 
 // checkLaunchMaintenance checks that command i of entry launches nothing that is under maintenance.
 func (w *world) checkLaunchMaintenance(
-	model *windowModel, launched map[saltpeter.LaunchID]bool, entry *committedEntry, i int,
+	windows *windowModel, launched map[model.LaunchID]bool, entry *committedEntry, i int,
 ) {
 	result, ok := entry.results[i].(fsm.BatchLaunched)
 	if !ok || result.Launch == nil || launched[result.Launch.ID] {
@@ -172,7 +174,7 @@ func (w *world) checkLaunchMaintenance(
 	}
 	launched[result.Launch.ID] = true
 	for _, machineName := range result.Launch.Machines {
-		if win := model.findForMachine(machineName, entry.envelopes[i].Millis); win != nil {
+		if win := windows.findForMachine(machineName, entry.envelopes[i].Millis); win != nil {
 			w.history.failf("G5", "%s was launched on %s at %d under %+v",
 				result.Launch.RunID, machineName, entry.index, *win)
 		}
@@ -183,7 +185,7 @@ func (w *world) checkLaunchMaintenance(
 	})
 	// docs/stopping.md: "A run that has already begun still goes on to its remaining batches"
 	// A run that waited for its first resource slot has not begun.
-	win := model.findForJob(jobName, false, entry.envelopes[i].Millis)
+	win := windows.findForJob(jobName, false, entry.envelopes[i].Millis)
 	batch, isLaunchBatch := entry.cmds[i].(*fsm.LaunchBatch)
 	isFirstBatch := !isLaunchBatch || batch.Batch == 0
 	reboots := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool { return j.name == jobName && j.reboot != nil })

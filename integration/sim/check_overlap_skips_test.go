@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const eventOverlapSkipped = "overlap-skipped"
@@ -19,17 +19,17 @@ const eventOverlapSkipped = "overlap-skipped"
 // previous run is unfinished."
 type overlapChecker struct {
 	// hasResult holds the targets whose results an earlier entry has acknowledged to their wrappers.
-	hasResult map[saltpeter.TargetRef]bool
+	hasResult map[model.TargetRef]bool
 	// unresolvedRuns holds the runs that had no machines yet, before or after the current entry.
-	unresolvedRuns map[uint64]*saltpeter.Run
+	unresolvedRuns map[uint64]*model.Run
 	skipCounts     map[string]uint64 // by job
 }
 
 // checkOverlapSkips checks the skips of a new entry. view is the state after it. The caller must hold c.mu.
 func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 	checker := &c.overlaps
-	stillUnresolved := map[uint64]*saltpeter.Run{}
-	view.Unfinished(func(r *saltpeter.Run) bool {
+	stillUnresolved := map[uint64]*model.Run{}
+	view.Unfinished(func(r *model.Run) bool {
 		if r.Counts.Total() == 0 {
 			stillUnresolved[r.Num] = r
 		}
@@ -37,21 +37,21 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 	})
 	maps.Copy(checker.unresolvedRuns, stillUnresolved)
 
-	view.Jobs("", func(status saltpeter.JobStatus) bool {
+	view.Jobs("", func(status model.JobStatus) bool {
 		for _, skip := range checker.newSkips(view, &status) {
 			// A tick that is skipped behind a run counts as missed if the leader was late. Only then has it a detail.
-			isLateOverlap := skip.Reason == saltpeter.SkipMissed && skip.Detail != "" &&
+			isLateOverlap := skip.Reason == model.SkipMissed && skip.Detail != "" &&
 				!strings.Contains(skip.Detail, plannedByMarker)
-			if skip.Reason == saltpeter.SkipOverlap || isLateOverlap {
+			if skip.Reason == model.SkipOverlap || isLateOverlap {
 				c.checkSkippedStart(commit, view, status.Job, skip)
 			}
 		}
 		return true
 	})
 	for _, num := range commit.affectedRuns() {
-		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(num, 0, func(t model.Target) bool {
 			target := c.targets[t.Ref]
-			if t.State == saltpeter.Overlapping && target.changes[len(target.changes)-1].index == commit.index {
+			if t.State == model.Overlapping && target.changes[len(target.changes)-1].index == commit.index {
 				c.checkSkippedMachine(commit, view, target)
 			}
 			return commit.setsTargets()
@@ -68,7 +68,7 @@ func (c *commitLog) checkOverlapSkips(commit *committedEntry, view *fsm.View) {
 }
 
 // newSkips returns the series of skips that have begun or grown since the previous call for that job.
-func (o *overlapChecker) newSkips(view *fsm.View, status *saltpeter.JobStatus) (skips []saltpeter.Skip) {
+func (o *overlapChecker) newSkips(view *fsm.View, status *model.JobStatus) (skips []model.Skip) {
 	added := int64(status.Skipped) - int64(o.skipCounts[status.Job.Name])
 	o.skipCounts[status.Job.Name] = status.Skipped
 	if added <= 0 {
@@ -83,9 +83,9 @@ func (o *overlapChecker) newSkips(view *fsm.View, status *saltpeter.JobStatus) (
 	return skips
 }
 
-func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, job *saltpeter.Job, skip saltpeter.Skip) {
+func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, job *model.Job, skip model.Skip) {
 	c.w.history.countEvent(eventOverlapSkipped)
-	isOfJob := func(r *saltpeter.Run) bool { return r.Job == job.Name }
+	isOfJob := func(r *model.Run) bool { return r.Job == job.Name }
 	hasUnresolvedRun := slices.ContainsFunc(slices.Collect(maps.Values(c.overlaps.unresolvedRuns)), isOfJob)
 	isBusy, isLost := false, false
 	for _, target := range c.targets {
@@ -99,7 +99,7 @@ func (c *commitLog) checkSkippedStart(commit *committedEntry, view *fsm.View, jo
 	case !isBusy && !hasUnresolvedRun:
 		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and nothing runs or lacks its result",
 			commit.index, job.Name, skip.Detail)
-	case job.AllowOverlap || job.Overlap == saltpeter.OverlapMachine:
+	case job.AllowOverlap || job.Overlap == model.OverlapMachine:
 		c.w.history.failf("overlap", "at %d a start of %s is skipped (%s), and its runs may overlap",
 			commit.index, job.Name, skip.Detail)
 	case job.Queue != "" && !hasUnresolvedRun && !isLost:
@@ -133,8 +133,8 @@ func (c *commitLog) checkSkippedMachine(commit *committedEntry, view *fsm.View, 
 		commit.index, skipped.run, skipped.machine)
 }
 
-func isRetryOfStartBefore(view *fsm.View, run *saltpeter.Run, newerRun uint64) bool {
-	if run.Cause != saltpeter.CauseRetry {
+func isRetryOfStartBefore(view *fsm.View, run *model.Run, newerRun uint64) bool {
+	if run.Cause != model.CauseRetry {
 		return false
 	}
 	first, ok := view.RunByID(run.Attempt.First)
@@ -143,7 +143,7 @@ func isRetryOfStartBefore(view *fsm.View, run *saltpeter.Run, newerRun uint64) b
 
 // isBusy reports whether a target can justify a skip in the given entry: its command is really running, or is yet to
 // start, or its result hasn't arrived.
-func (c *commitLog) isBusy(commit *committedEntry, view *fsm.View, job *saltpeter.Job, target *targetHistory) bool {
+func (c *commitLog) isBusy(commit *committedEntry, view *fsm.View, job *model.Job, target *targetHistory) bool {
 	before, after := target.statesAround(commit.index)
 	// With "reboot", the machine's turn lasts longer than its command.
 	if c.overlaps.hasResult[target.ref] && job.Reboot == nil {

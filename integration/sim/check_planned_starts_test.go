@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // These events count the outcomes of acknowledged planned starts.
@@ -36,9 +36,9 @@ func (w *world) checkPlannedStarts(log []*committedEntry, view *fsm.View) {
 		switch {
 		case slices.Equal(runIDs, []string{p.id}) && skips == 0 && !isStored && !wasCanceled:
 			w.history.countEvent(eventPlannedRan)
-		case len(runIDs) == 0 && skips == 1 && stored.State == saltpeter.StartSkipped && !wasCanceled:
+		case len(runIDs) == 0 && skips == 1 && stored.State == model.StartSkipped && !wasCanceled:
 			w.history.countEvent(eventPlannedSkipped)
-		case len(runIDs) == 0 && skips == 0 && stored.State == saltpeter.StartCanceled && wasCanceled:
+		case len(runIDs) == 0 && skips == 0 && stored.State == model.StartCanceled && wasCanceled:
 			// docs/schedules.md: "spctl jobs planned lists the planned runs, and spctl kill ID cancels one."
 			w.history.countEvent(eventPlannedCanceled)
 		default:
@@ -53,7 +53,7 @@ func (w *world) checkPlannedStarts(log []*committedEntry, view *fsm.View) {
 
 // checkRunsOfPlannedStart checks that p has at most one run, which was not created early. It returns the runs' IDs.
 func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, view *fsm.View) (ids []string) {
-	view.Runs(0, func(r *saltpeter.Run) bool {
+	view.Runs(0, func(r *model.Run) bool {
 		if r.Key != p.key {
 			return true
 		}
@@ -69,7 +69,7 @@ func (w *world) checkRunsOfPlannedStart(p *plannedStart, log []*committedEntry, 
 	// Also compare the real time, unless clocks jump.
 	// docs/promises.md: "With a wrong clock on the leader, starts can be early, late or missed."
 	for _, entry := range log {
-		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r saltpeter.Run) bool { return r.Key == p.key })
+		createsRun := slices.ContainsFunc(entry.deferredRuns, func(r model.Run) bool { return r.Key == p.key })
 		if early := p.at.Sub(entry.appliedAt); createsRun && early > w.plan.maxClockOffset && !w.plan.clocksJump {
 			w.history.failf("G2", "the run of %s was committed %s early", p.key, early)
 		}
@@ -86,7 +86,7 @@ func (w *world) checkSkipsOfPlannedStart(p *plannedStart, view *fsm.View) (count
 		}
 		count += skip.Count
 		earliest := p.at
-		if status, ok := view.Job(p.job); ok && skip.Reason == saltpeter.SkipMissed {
+		if status, ok := view.Job(p.job); ok && skip.Reason == model.SkipMissed {
 			earliest = p.at.Add(status.Job.MisfireGrace)
 		}
 		stored, _ := view.PlannedStart(p.id)

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 const (
@@ -115,8 +115,8 @@ func (turn *rebootTurn) checkStep(step *execution) {
 
 func (turn *rebootTurn) checkResult() {
 	result := turn.target.latest
-	isOK := result.State == saltpeter.OK
-	saysRebooted := result.EndReason == saltpeter.ReasonRebooted || strings.HasPrefix(result.Text, "rebooted")
+	isOK := result.State == model.OK
+	saysRebooted := result.EndReason == model.ReasonRebooted || strings.HasPrefix(result.Text, "rebooted")
 	switch {
 	case isOK && !turn.isBackBy(turn.end.at):
 		turn.failf("it had not booted and passed its check")
@@ -186,7 +186,7 @@ func (w *world) compareRebootOutput(target *targetHistory, execs []*execution, f
 			rest = rest[len(frames[0].Data):]
 			frames = frames[1:]
 		}
-		wasAbandoned := i == len(execs)-1 && target.latest.State != saltpeter.OK
+		wasAbandoned := i == len(execs)-1 && target.latest.State != model.OK
 		mayBeIncomplete := exec.step != "" && (exec.orphaned || wasCutOff || wasAbandoned)
 		if len(rest) > 0 && !mayBeIncomplete {
 			w.history.failf("G3", "%s on %s: %d bytes from wrapper %d are missing",

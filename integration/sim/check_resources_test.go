@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // resource is the simulation's model of a resource that limits how many commands run at once.
@@ -48,7 +48,7 @@ func (w *world) checkResourceLimits(log []*committedEntry) {
 			holders[exec] = exec.endedAt
 			target := histories[targetKey{exec.run, exec.machine}]
 			for _, change := range target.changesSince(exec.startedAt) {
-				if change.state == saltpeter.Lost {
+				if change.state == model.Lost {
 					holders[exec] = earliestOf(holders[exec], w.earliestReleaseOfLost(log, exec, target, change))
 				}
 			}
@@ -116,7 +116,7 @@ const killedByNextStartPrefix = "the next start, "
 func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 	oldRuns := runsResolvedBeforeRules5(log)
 	for _, j := range w.plan.jobs {
-		view.RunsOfJob(j.name, 0, func(run *saltpeter.Run) bool {
+		view.RunsOfJob(j.name, 0, func(run *model.Run) bool {
 			due := time.UnixMilli(run.ClaimedMillis)
 			if second := max(run.Tick, run.PlannedFor); second != 0 {
 				due = time.Unix(second, 0)
@@ -125,21 +125,21 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			if strings.HasPrefix(run.KilledBy, killedByNextStartPrefix) {
 				w.history.countEvent("replaced")
 				replacement, ok := view.RunByID(strings.TrimPrefix(run.KilledBy, killedByNextStartPrefix))
-				if j.queue != saltpeter.QueueReplace || !ok || replacement.Num < run.Num || replacement.Job != run.Job {
+				if j.queue != model.QueueReplace || !ok || replacement.Num < run.Num || replacement.Job != run.Job {
 					w.history.failf("wait", "%s was killed by %s", run.ID, run.KilledBy)
 				}
 			}
-			if run.State == saltpeter.RunNoTargets && run.Counts.Total() == 0 {
+			if run.State == model.RunNoTargets && run.Counts.Total() == 0 {
 				w.history.countEvent("needless")
 				// docs/stopping.md: "Maintenance of a job, a group or everything prevents new starts"
 				// docs/stopping.md: "A paused job starts neither on schedule nor after another job."
 				// docs/stopping.md: "Maintenance of a machine makes every job leave that machine out."
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
-					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
+					(j.queue == model.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
 				// A new leader may accept a start just before it applies a deletion that was waiting for it.
 				// For a deleted job, docs/stopping.md: "no further batch or retry starts"
 				jobRemoved := w.files.wasRemoved(j.name) &&
-					(run.EndReason == saltpeter.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
+					(run.EndReason == model.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
 				// docs/states.md: "A job with number_of_targets doesn't start anywhere while one of its machines is
 				// lost"
 				behindLost := slices.Contains(j.extraYAML, "number_of_targets: 1") && followsLostCommand(view, run)
@@ -157,7 +157,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
 				}
 			}
-			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
+			view.TargetsOf(run.Num, 0, func(target model.Target) bool {
 				delays := time.Duration(w.plan.splaysBeforeLaunch(j, run, target, oldRuns[run.Num])) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
 				tooLate := late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump
@@ -192,10 +192,10 @@ func runsResolvedBeforeRules5(log []*committedEntry) map[uint64]bool {
 }
 
 // followsLostCommand reports whether the run's text names an earlier run that had lost a machine by then.
-func followsLostCommand(view *fsm.View, run *saltpeter.Run) (found bool) {
+func followsLostCommand(view *fsm.View, run *model.Run) (found bool) {
 	id, _, _ := strings.Cut(run.Text, " ")
 	if earlier, ok := view.RunByID(id); ok && earlier.Job == run.Job {
-		view.TargetsOf(earlier.Num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(earlier.Num, 0, func(t model.Target) bool {
 			found = (t.Presumed || t.Replaced) && t.EndedMillis <= run.EndedMillis
 			return !found
 		})
@@ -209,10 +209,10 @@ func followsLostCommand(view *fsm.View, run *saltpeter.Run) (found bool) {
 //
 // A run from before Rules5 waits after each launch even if it uses resources, so every earlier launch counts.
 // fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
-func (p *plan) splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target, isBeforeRules5 bool) int {
+func (p *plan) splaysBeforeLaunch(j testJob, run *model.Run, target model.Target, isBeforeRules5 bool) int {
 	_, limitsAllJobs := p.resources["*"]
 	if (len(j.uses) == 0 && !limitsAllJobs) || isBeforeRules5 {
-		return slices.IndexFunc(run.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == target.Launch })
+		return slices.IndexFunc(run.Batches, func(b model.RunBatch) bool { return b.Launch == target.Launch })
 	}
 	if slices.Contains(j.extraYAML, "batch_size: 1") {
 		return int(target.Ref.Target) + 1
@@ -230,7 +230,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 		}
 		startsByParent := w.countStartsByParent(view, j.name)
 		nextClaimedMillis := int64(0) // when the next newer run with a success was claimed
-		view.RunsOfJob(j.afterFailure, 0, func(run *saltpeter.Run) bool {
+		view.RunsOfJob(j.afterFailure, 0, func(run *model.Run) bool {
 			starts := startsByParent[run.ID]
 			if starts > 0 {
 				w.history.countEvent("after-failure")
@@ -238,7 +238,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			// A run that is ok now may have been failed for a while.
 			// docs/states.md: "A machine counts as failed if it is lost"
 			// docs/states.md: "If the machine comes back, its real result replaces it."
-			succeeded := func() bool { return run.State == saltpeter.RunOK && !hasCorrectedResult(view, run) }
+			succeeded := func() bool { return run.State == model.RunOK && !hasCorrectedResult(view, run) }
 			unexpectedStart := starts == 1 && (succeeded() || run.TriedAgain())
 			if starts > 1 || unexpectedStart {
 				w.history.failf("after", "%s (%s) has started %s %d times after a failure",
@@ -247,9 +247,9 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			// A newer run that was claimed before this run ended may have repaired it.
 			// docs/states.md: "A later success on a machine repairs the failure there."
 			noNewerRun := nextClaimedMillis == 0 || (nextClaimedMillis > run.EndedMillis && !w.plan.clocksJump)
-			failed := run.State == saltpeter.RunFailed && !run.TriedAgain()
+			failed := run.State == model.RunFailed && !run.TriedAgain()
 			// docs/chains.md: "A start and its catch-up runs count as one failure."
-			if run.Cause == saltpeter.CauseCatchUp {
+			if run.Cause == model.CauseCatchUp {
 				starts += startsByParent[run.Parent]
 			}
 			// docs/stopping.md: "To stop a job for good, delete it from its file."
@@ -257,7 +257,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			if starts == 0 && !wasRemoved && noNewerRun && failed && !hasCorrectedResult(view, run) {
 				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}
-			if run.Counts[saltpeter.OK] > 0 {
+			if run.Counts[model.OK] > 0 {
 				nextClaimedMillis = run.ClaimedMillis
 			}
 			return true

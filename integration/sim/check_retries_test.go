@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // jobOfRun returns the job name of run num, or "" if no running node has that run in its history.
@@ -23,14 +23,14 @@ func (w *world) jobOfRun(num uint64) string {
 // checkRetries checks that a failed run is retried once, on the machines with a confirmed failure, or records why it is
 // not retried.
 func (w *world) checkRetries(view *fsm.View) {
-	retriesByParent := map[string][]*saltpeter.Run{}
-	view.Runs(0, func(r *saltpeter.Run) bool {
-		if r.Cause == saltpeter.CauseRetry {
+	retriesByParent := map[string][]*model.Run{}
+	view.Runs(0, func(r *model.Run) bool {
+		if r.Cause == model.CauseRetry {
 			retriesByParent[r.Parent] = append(retriesByParent[r.Parent], r)
 		}
 		return true
 	})
-	view.Runs(0, func(run *saltpeter.Run) bool {
+	view.Runs(0, func(run *model.Run) bool {
 		retries := retriesByParent[run.ID]
 		if len(retries) > 0 {
 			w.history.countEvent("retried")
@@ -53,7 +53,7 @@ func (w *world) checkRetries(view *fsm.View) {
 			number = attempt.Number
 		}
 		// For a lost machine, docs/retries.md: "It isn't retried, because its command may still be running."
-		failed := (run.State == saltpeter.RunFailed && len(confirmed) > 0) || run.State == saltpeter.RunLaunchFailed
+		failed := (run.State == model.RunFailed && len(confirmed) > 0) || run.State == model.RunLaunchFailed
 		// docs/retries.md: "The next scheduled run cancels a waiting retry"
 		// docs/retries.md: "A retry is canceled if you kill the run, or if it is due during a pause or the job's
 		// maintenance."
@@ -73,13 +73,13 @@ func (w *world) checkRetries(view *fsm.View) {
 
 // failedMachines returns the machines on which r has a confirmed failure, and separately the machines whose result is
 // or once was assumed.
-func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []string) {
-	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+func failedMachines(view *fsm.View, r *model.Run) (confirmed, assumed []string) {
+	view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 		switch {
 		case t.Presumed || t.Replaced:
 			assumed = append(assumed, t.Machine)
-		case slices.Contains([]saltpeter.TargetState{
-			saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable,
+		case slices.Contains([]model.TargetState{
+			model.Failed, model.TimedOut, model.NotStarted, model.Unreachable,
 		}, t.State):
 			confirmed = append(confirmed, t.Machine)
 		}
@@ -91,10 +91,10 @@ func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []stri
 // checkRetryMachines checks that retry covers the machines on which r failed, and no others. retryLost is the job's
 // setting for retrying lost machines.
 func (w *world) checkRetryMachines(
-	view *fsm.View, r, retry *saltpeter.Run, confirmed, assumed []string, retryLost bool,
+	view *fsm.View, r, retry *model.Run, confirmed, assumed []string, retryLost bool,
 ) {
 	// docs/retries.md: "A run that found no Salt master is retried too."
-	if r.State == saltpeter.RunLaunchFailed {
+	if r.State == model.RunLaunchFailed {
 		return
 	}
 	// docs/retries.md: "With number_of_targets, a retry picks another machine if there is one."
@@ -103,7 +103,7 @@ func (w *world) checkRetryMachines(
 		t, _ := view.FindTarget(r.Num, m)
 		// docs/retries.md: "If it comes back rebooted, it has failed, and is retried. To retry lost machines anyway,
 		// write retry: {lost: true}."
-		restarted := t.Replaced && t.State == saltpeter.Failed
+		restarted := t.Replaced && t.State == model.Failed
 		retryableLoss := (retryLost || restarted) && slices.Contains(assumed, m)
 		if !slices.Contains(confirmed, m) && !retryableLoss {
 			w.history.failf("retry", "%s tries %s again, where %s did not fail for sure", retry.ID, m, r.ID)
@@ -118,8 +118,8 @@ func (w *world) checkRetryMachines(
 }
 
 // hasRunBetween reports whether a run of the same job between r and next had machine as a target.
-func hasRunBetween(view *fsm.View, r, next *saltpeter.Run, machine string) (found bool) {
-	view.RunsOfJob(r.Job, next.Num, func(other *saltpeter.Run) bool {
+func hasRunBetween(view *fsm.View, r, next *model.Run, machine string) (found bool) {
+	view.RunsOfJob(r.Job, next.Num, func(other *model.Run) bool {
 		_, hasMachine := view.FindTarget(other.Num, machine)
 		found = hasMachine && other.Num > r.Num
 		return !found && other.Num > r.Num

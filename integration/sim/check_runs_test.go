@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // targetKey identifies a target by run ID and machine name.
@@ -35,7 +35,7 @@ func (c *commitLog) targetHistories() []*targetHistory {
 }
 
 // ackedSeq returns the highest sequence number that was acknowledged to the target's wrapper.
-func (c *commitLog) ackedSeq(ref saltpeter.TargetRef) uint64 {
+func (c *commitLog) ackedSeq(ref model.TargetRef) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.acked[ref]
@@ -80,7 +80,7 @@ func (w *world) checkExecutions() {
 			w.history.failf("G1", "%s on %s was executed and is not in the replicated state", exec.run, exec.machine)
 			continue
 		}
-		if change, ok := target.stateAt(exec.startedAt); !ok || change.state != saltpeter.Granted {
+		if change, ok := target.stateAt(exec.startedAt); !ok || change.state != model.Granted {
 			w.history.failf("G1", "%s on %s was executed at %s while the replicated state said %s",
 				exec.run, exec.machine, w.history.formatTime(exec.startedAt), change.state)
 		}
@@ -110,7 +110,7 @@ func (w *world) checkSplay() {
 			w.history.countEvent("spread-limited")
 			from = target.claimedAt
 		}
-		due := from.Add((&saltpeter.Job{Name: exec.spec.Job, Splay: splay}).SplayDelay(exec.machine))
+		due := from.Add((&model.Job{Name: exec.spec.Job, Splay: splay}).SplayDelay(exec.machine))
 		// Allow for the clock skew between two leaders.
 		if early := due.Sub(exec.startedAt); early > 2*w.plan.maxClockOffset+10*time.Millisecond {
 			w.history.failf("splay", "%s on %s started %s before its moment", exec.run, exec.machine, early)
@@ -164,14 +164,14 @@ func (w *world) checkResults() {
 			}
 			w.history.countEvent("restarted")
 		case exec == nil:
-			executedStates := []saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}
+			executedStates := []model.TargetState{model.OK, model.Failed, model.TimedOut}
 			if slices.Contains(executedStates, recorded.State) {
 				fail("it was never executed")
 			}
-		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable,
+		case recorded.State == model.NotStarted, recorded.State == model.Unreachable,
 			recorded.State.IsSkipped():
 			fail("it was executed")
-		case recorded.State == saltpeter.Lost:
+		case recorded.State == model.Lost:
 			// docs/states.md: "After the grant, the command may still be running, so the result lost is only assumed."
 			if !exec.orphaned && exec.endedBy != "power" {
 				fail("its wrapper lives and has received everything")
@@ -179,11 +179,11 @@ func (w *world) checkResults() {
 		case target.job == patchJobName && exec.succeeded(): // see checkReboots
 		case exec.endedBy == "itself" && len(exec.signals) == 0:
 			w.checkUnsignaledExit(exec, recorded, fail)
-		case recorded.State == saltpeter.OK && exec.code != 0,
-			recorded.State == saltpeter.Failed && recorded.Code != exec.code:
+		case recorded.State == model.OK && exec.code != 0,
+			recorded.State == model.Failed && recorded.Code != exec.code:
 			fail("that is not how it ended")
 		}
-		if recorded.Presumed != (recorded.State == saltpeter.Lost) {
+		if recorded.Presumed != (recorded.State == model.Lost) {
 			fail("that can't be")
 		}
 	}
@@ -192,7 +192,7 @@ func (w *world) checkResults() {
 // endedByReboot reports whether the recorded result is that the command ended because its machine rebooted.
 // docs/states.md: "If the machine has rebooted, the result becomes failed with code 137, and keeps the output that had
 // arrived."
-func endedByReboot(t *saltpeter.Target) bool {
+func endedByReboot(t *model.Target) bool {
 	return t.Text == "the machine was restarted while the command ran"
 }
 
@@ -209,11 +209,11 @@ func (w *world) bootCount(name string) int {
 }
 
 // checkUnsignaledExit checks the recorded result of a command that exited without receiving a signal.
-func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target, fail func(string)) {
-	succeeded := recorded.State == saltpeter.OK && exec.code == 0
-	failed := recorded.State == saltpeter.Failed && exec.code != 0 && recorded.Code == exec.code
+func (w *world) checkUnsignaledExit(exec *execution, recorded *model.Target, fail func(string)) {
+	succeeded := recorded.State == model.OK && exec.code == 0
+	failed := recorded.State == model.Failed && exec.code != 0 && recorded.Code == exec.code
 	// A command may exit at the same time as its timeout expires.
-	timedOut := recorded.State == saltpeter.TimedOut &&
+	timedOut := recorded.State == model.TimedOut &&
 		exec.spec.Timeout > 0 && exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout
 	if !succeeded && !failed && !timedOut {
 		fail("it ended by itself, with another code")
@@ -289,7 +289,7 @@ func (w *world) compareOutput(target *targetHistory, exec *execution, frames []o
 	}
 	// A wrapper that never finished may have had output that was not acknowledged.
 	// docs/promises.md: "Acknowledged output is never lost"
-	complete := target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest)
+	complete := target.latest.Done && target.latest.State != model.NotStarted && !endedByReboot(&target.latest)
 	if complete && pos != len(exec.output) {
 		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d",
 			target.run, target.machine, pos, len(exec.output))
@@ -309,7 +309,7 @@ func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
 			}
 		}
 	}
-	view.Runs(0, func(r *saltpeter.Run) bool {
+	view.Runs(0, func(r *model.Run) bool {
 		if strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
 			killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset)
 			if w.plan.clocksJump {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const (
@@ -20,8 +20,8 @@ const (
 // update that is in the log. A paused gateway may have delayed that update.
 func (w *world) checkSilence(log []*committedEntry) {
 	termStart := map[uint64]time.Time{} // time of each term's first entry, the barrier
-	lastUpdate := map[saltpeter.TargetRef]time.Time{}
-	noteUpdate := func(ref saltpeter.TargetRef, seq uint64) {
+	lastUpdate := map[model.TargetRef]time.Time{}
+	noteUpdate := func(ref model.TargetRef, seq uint64) {
 		if sentAt := w.commits.firstSentAt(sentUpdate{ref, seq}); sentAt.After(lastUpdate[ref]) {
 			lastUpdate[ref] = sentAt
 		}
@@ -56,24 +56,24 @@ func (w *world) checkSilence(log []*committedEntry) {
 				}
 			case *fsm.EndTargets:
 				for _, end := range c.Ends {
-					ref := saltpeter.TargetRef{Run: c.Run, Target: end.Target}
+					ref := model.TargetRef{Run: c.Run, Target: end.Target}
 					target, _ := w.commits.targetHistory(ref)
 					// For a deleted job, docs/stopping.md: "no further batch or retry starts"
-					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
+					jobDeleted := end.State == model.NotStarted && !activeJobs[target.job]
 					// docs/jobs.md: "A machine that misses this deadline fails, and isn't retried"
-					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
+					tooLate := end.From == model.Waiting && strings.Contains(end.Text, "start_within")
 					// saltclient/DESIGN.md: "Every launch checks the targets again on the minion". That needs no wait.
-					wasRefused := end.State == saltpeter.Unmatched || strings.Contains(end.Text, "pillar has errors") ||
+					wasRefused := end.State == model.Unmatched || strings.Contains(end.Text, "pillar has errors") ||
 						isDispute(end.Text)
 					// A lost target has already been silent for long enough.
 					// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"
-					rebooted := end.From == saltpeter.Lost && end.State != end.From
+					rebooted := end.From == model.Lost && end.State != end.From
 					// checkRebootTimeout covers the time limit of a reboot.
-					rebooted = rebooted || end.Step != saltpeter.StepCommand
+					rebooted = rebooted || end.Step != model.StepCommand
 					// The check also applies to a lost target that reconnected and then went silent again. It is
 					// skipped if this entry did not set the state, because then the target's own update arrived first.
 					// Without a wrapper, docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s."
-					wasStopped := end.State == saltpeter.Killed || end.State == saltpeter.TimedOut
+					wasStopped := end.State == model.Killed || end.State == model.TimedOut
 					isExempt := jobDeleted || tooLate || wasRefused || rebooted ||
 						(wasStopped && !w.plan.usesWrapper(target.job))
 					if !isExempt && w.commits.stateSetAt(ref, entry.index) == end.State {
@@ -87,17 +87,17 @@ func (w *world) checkSilence(log []*committedEntry) {
 
 // checkSilenceDuration checks that the target had been silent for long enough when entry moved it to newState.
 func (w *world) checkSilenceDuration(
-	entry *committedEntry, ref saltpeter.TargetRef, newState saltpeter.TargetState, termStart time.Time,
-	lastUpdate map[saltpeter.TargetRef]time.Time,
+	entry *committedEntry, ref model.TargetRef, newState model.TargetState, termStart time.Time,
+	lastUpdate map[model.TargetRef]time.Time,
 ) {
 	minSilence := w.plan.silenceTimeout
 	// docs/configuration.md: "a machine that hasn't answered the ping by then is unreachable"
-	if newState == saltpeter.Unreachable {
+	if newState == model.Unreachable {
 		minSilence = min(minSilence, cmp.Or(w.plan.unreachableAfter, defaultSilenceToPing+defaultPingTimeout))
 	}
 	// docs/states.md: "If the machine has rebooted, the result becomes failed with code 137"
-	if newState == saltpeter.Failed {
-		minSilence = saltpeter.GrantTTL(minSilence)
+	if newState == model.Failed {
+		minSilence = model.GrantTTL(minSilence)
 	}
 	if elapsed := entry.appliedAt.Sub(termStart); elapsed < minSilence {
 		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began",

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
@@ -42,7 +42,7 @@ type roleRun struct {
 // has reports whether a machine belongs to the run. An unmatched one doesn't, see docs/states.md: "the machine turned
 // out not to be one of the job's targets".
 func (r *roleRun) has(machine string) bool {
-	return r.byMachine[machine] != nil && r.byMachine[machine].latest.State != saltpeter.Unmatched
+	return r.byMachine[machine] != nil && r.byMachine[machine].latest.State != model.Unmatched
 }
 
 // roleIn returns the role that a copy of a machine's data has for the run's targets.
@@ -182,7 +182,7 @@ func (w *world) checkTargets(view *fsm.View) {
 
 // mayMatchNoMachine reports whether each machine's role had changed, or was lost or broken, when the run was matched.
 // saltclient/DESIGN.md: "a master with usable data refuses it"
-func (w *world) mayMatchNoMachine(view *fsm.View, run *saltpeter.Run) bool {
+func (w *world) mayMatchNoMachine(view *fsm.View, run *model.Run) bool {
 	job, _ := view.Definition(run.Digest)
 	role := &roleRun{targets: strings.Join(job.Targets, " ")}
 	from := time.UnixMilli(run.ClaimedMillis).Add(-matchLeadTime)
@@ -285,7 +285,7 @@ func (w *world) checkResultOfMember(run *roleRun, target *targetHistory, hasRun 
 	})
 	isHealthy := isReachable && isAll(copies.own, wantedRole) && !copies.wasDown
 	isCalm := !w.plan.salt.hasRandomFaults() && !w.faultPeriods.overlaps(from, to)
-	if isHealthy && isCalm && (state == saltpeter.NotStarted || state == saltpeter.Unreachable) {
+	if isHealthy && isCalm && (state == model.NotStarted || state == model.Unreachable) {
 		w.history.failf("targets", "%s on %s is %s, although a master could reach it: %s",
 			run.id, target.machine, state, target.latest.Text)
 	}
@@ -314,17 +314,17 @@ func (w *world) checkCommandsWithoutWrapper(n *node) {
 		command, recorded := commands[key], target.latest
 		switch {
 		case w.plan.usesWrapper(target.job):
-		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable,
+		case recorded.State == model.NotStarted, recorded.State == model.Unreachable,
 			recorded.State.IsSkipped():
 			if command != nil {
 				w.history.failf("G4", "%s on %s is %s, but was executed", key.run, key.machine, recorded.State)
 			}
-		case recorded.State == saltpeter.Failed && strings.Contains(readOutput(n, target), "its pillar has errors"):
+		case recorded.State == model.Failed && strings.Contains(readOutput(n, target), "its pillar has errors"):
 			// saltclient/DESIGN.md: "If its pillar has errors, the machine is not-started (failed without the wrapper)"
 			if command != nil {
 				w.history.failf("G4", "%s on %s was refused, but was executed", key.run, key.machine)
 			}
-		case recorded.State == saltpeter.OK, recorded.State == saltpeter.Failed:
+		case recorded.State == model.OK, recorded.State == model.Failed:
 			output := readOutput(n, target)
 			if command == nil || command.result == nil || command.result.Code != recorded.Code ||
 				strings.TrimSpace(output) != command.result.Stdout {

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // proposalLog records which node proposed each committed command, and when.
@@ -224,8 +224,8 @@ func (w *world) checkClocks(log []*committedEntry) {
 // hasClaimedRun reports whether result is the result of a claim that turned at least one tick into a run.
 func hasClaimedRun(result any) bool {
 	res, _ := result.(fsm.ClaimRunsResult)
-	return slices.ContainsFunc(res.Results, func(r saltpeter.ClaimResult) bool {
-		return r.Outcome == saltpeter.ClaimRun
+	return slices.ContainsFunc(res.Results, func(r model.ClaimResult) bool {
+		return r.Outcome == model.ClaimRun
 	})
 }
 

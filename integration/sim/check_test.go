@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
@@ -80,7 +80,7 @@ func (w *world) finalView() *fsm.View {
 // checkFinalState checks that all runs have finished, and that the final replicated state agrees with the recorded
 // history of each target.
 func (w *world) checkFinalState(view *fsm.View) {
-	view.Unfinished(func(r *saltpeter.Run) bool {
+	view.Unfinished(func(r *model.Run) bool {
 		w.history.failf("liveness", "run %s is %s at the end", r.ID, r.State)
 		return true
 	})
@@ -95,7 +95,7 @@ func (w *world) checkFinalState(view *fsm.View) {
 			w.history.failf("G4", "%s on %s is %+v at the end, and was %+v",
 				target.run, target.machine, final, target.latest)
 		}
-		if final.State.Final() && final.State != saltpeter.Failed && final.Code != exitCodes[final.State] {
+		if final.State.Final() && final.State != model.Failed && final.Code != exitCodes[final.State] {
 			w.history.failf("G4", "%s on %s is %s with code %d", target.run, target.machine, final.State, final.Code)
 		}
 		if got := w.commits.ackedSeq(target.ref); got > final.NextSeq {
@@ -106,9 +106,9 @@ func (w *world) checkFinalState(view *fsm.View) {
 }
 
 // exitCodes maps final target states to their exit codes. It deliberately duplicates the product's values.
-var exitCodes = map[saltpeter.TargetState]int{
-	saltpeter.OK: 0, saltpeter.TimedOut: 124, saltpeter.Killed: 143, saltpeter.Lost: 253, saltpeter.NotStarted: 254,
-	saltpeter.Unreachable: 255, saltpeter.InMaintenance: 0,
+var exitCodes = map[model.TargetState]int{
+	model.OK: 0, model.TimedOut: 124, model.Killed: 143, model.Lost: 253, model.NotStarted: 254,
+	model.Unreachable: 255, model.InMaintenance: 0,
 }
 
 // checkAckedWrites checks that every acknowledged write is in the replicated state (G6).
@@ -179,20 +179,20 @@ func dumpState(view *fsm.View) string {
 	fmt.Fprintf(&b, "epoch %d revision %d next event %d windows %+v\n",
 		view.Epoch(), view.Revision().Number, view.NextEventSeq(), view.Windows())
 	fmt.Fprintf(&b, "planned %+v\n", view.PlannedStarts(""))
-	view.Jobs("", func(j saltpeter.JobStatus) bool {
+	view.Jobs("", func(j model.JobStatus) bool {
 		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n",
 			j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))
 		return true
 	})
-	view.Runs(0, func(r *saltpeter.Run) bool {
-		run, attempt := *r, saltpeter.Attempt{}
+	view.Runs(0, func(r *model.Run) bool {
+		run, attempt := *r, model.Attempt{}
 		// The pointer differs between nodes, so print the value instead.
 		if run.Attempt != nil {
 			run.Attempt, attempt = nil, *run.Attempt
 		}
 		awaited, _ := view.AwaitedMachines(r, 0)
 		fmt.Fprintf(&b, "run %+v %+v awaits %v\n", run, attempt, awaited)
-		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 			fmt.Fprintf(&b, "target %+v\n", t)
 			return true
 		})

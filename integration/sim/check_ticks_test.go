@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // secondSet is the simulation's own model of a schedule. It holds the seconds of each minute at which a job is due.
@@ -49,14 +49,14 @@ type schedulePeriod struct {
 	// lastTick is the last tick of the period. It is set only if ended is true.
 	lastTick int64
 	ended    bool
-	schedule saltpeter.Schedule
+	schedule model.Schedule
 }
 
 // schedulePeriods derives the schedule periods of all jobs from the log.
 func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 	var out []*schedulePeriod
 	current := map[string]*schedulePeriod{}
-	defs := map[saltpeter.Digest]*saltpeter.Job{}
+	defs := map[model.Digest]*model.Job{}
 	seen := map[string]bool{}
 	// lastDecided is each job's latest decided tick. If clocks jump, that tick can be in the future.
 	lastDecided := map[string]int64{}
@@ -68,8 +68,8 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 			switch c := cmd.(type) {
 			case *fsm.PutDefinitions:
 				for _, encoded := range c.Encoded {
-					if j, err := saltpeter.DecodeJob(encoded); err == nil {
-						defs[saltpeter.DigestOf(encoded)] = j
+					if j, err := model.DecodeJob(encoded); err == nil {
+						defs[model.DigestOf(encoded)] = j
 					}
 				}
 			case *fsm.ClaimRuns:
@@ -98,7 +98,7 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 // applyRevision updates the current schedule periods for a new configuration revision, and returns the periods that the
 // revision ended.
 func (w *world) applyRevision(
-	current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job, revision *fsm.ApplyConfig,
+	current map[string]*schedulePeriod, defs map[model.Digest]*model.Job, revision *fsm.ApplyConfig,
 	revisionTick int64, committedAt time.Time, lastDecided map[string]int64,
 ) (ended []*schedulePeriod) {
 	active := map[string]bool{}
@@ -163,7 +163,7 @@ func (w *world) collectClaims(log []*committedEntry) map[string]map[int64]tickCl
 				continue
 			}
 			for n, result := range res.Results {
-				if result.Outcome != saltpeter.ClaimRun || seenRuns[result.Run] {
+				if result.Outcome != model.ClaimRun || seenRuns[result.Run] {
 					continue
 				}
 				seenRuns[result.Run] = true
@@ -175,7 +175,7 @@ func (w *world) collectClaims(log []*committedEntry) map[string]map[int64]tickCl
 }
 
 func (w *world) checkAndAddClaim(
-	claims map[string]map[int64]tickClaim, entry *committedEntry, millis int64, claim *saltpeter.Claim, run uint64,
+	claims map[string]map[int64]tickClaim, entry *committedEntry, millis int64, claim *model.Claim, run uint64,
 ) {
 	if claims[claim.Job] == nil {
 		claims[claim.Job] = map[int64]tickClaim{}
@@ -217,7 +217,7 @@ func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
 				continue
 			}
 			_, ran := claims[period.job][tick]
-			skipped := slices.ContainsFunc(skips, func(s saltpeter.Skip) bool {
+			skipped := slices.ContainsFunc(skips, func(s model.Skip) bool {
 				return s.First <= tick && tick <= s.Last
 			})
 			if !ran && !skipped {
@@ -253,15 +253,15 @@ func (w *world) checkClaimsWereDue(claims map[string]map[int64]tickClaim, period
 // checkMissedTicks checks that a tick is recorded as missed only if it was older than the misfire grace at the time of
 // the decision, and no maintenance window or pause covered it. With "overlap: replace", a due next tick is enough.
 func (w *world) checkMissedTicks(log []*committedEntry) {
-	defs := map[saltpeter.Digest]*saltpeter.Job{}
+	defs := map[model.Digest]*model.Job{}
 	windows := &windowModel{}
 	for _, entry := range log {
 		for i, cmd := range entry.cmds {
 			windows.apply(cmd, entry.results[i], entry.envelopes[i].Millis)
 			if put, ok := cmd.(*fsm.PutDefinitions); ok {
 				for _, encoded := range put.Encoded {
-					if j, err := saltpeter.DecodeJob(encoded); err == nil {
-						defs[saltpeter.DigestOf(encoded)] = j
+					if j, err := model.DecodeJob(encoded); err == nil {
+						defs[model.DigestOf(encoded)] = j
 					}
 				}
 			}
@@ -271,7 +271,7 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				continue
 			}
 			for n, claim := range claimRuns.Claims {
-				if res.Results[n].Skip != saltpeter.SkipMissed || claim.Skip != saltpeter.SkipMissed {
+				if res.Results[n].Skip != model.SkipMissed || claim.Skip != model.SkipMissed {
 					continue
 				}
 				if win := windows.findCoveringTicks(claim.Job, claim.Tick, max(claim.Tick, claim.Last)); win != nil {
@@ -292,9 +292,9 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 
 // graceOfTick returns the age up to which a tick of the job must still be started.
 // docs/schedules.md: "With overlap: replace, only the last one runs. The others are reported as missed"
-func graceOfTick(j *saltpeter.Job, tick int64) time.Duration {
+func graceOfTick(j *model.Job, tick int64) time.Duration {
 	grace := j.MisfireGrace
-	if seconds, _ := parseSeconds(j.Schedule.Sec); j.Queue == saltpeter.QueueReplace && j.Schedule.Mon != neverMonth {
+	if seconds, _ := parseSeconds(j.Schedule.Sec); j.Queue == model.QueueReplace && j.Schedule.Mon != neverMonth {
 		next := tick + 1
 		for next < tick+60 && !seconds.isDue(next) {
 			next++

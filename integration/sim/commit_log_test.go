@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -27,16 +27,16 @@ type committedEntry struct {
 	cmds      []fsm.Command
 	results   []any
 	// deferredRuns lists the runs that the entry created to catch up or for planned starts. The results omit them.
-	deferredRuns []saltpeter.Run
+	deferredRuns []model.Run
 }
 
 // targetHistory records how one target changed in the replicated state over time.
 type targetHistory struct {
-	ref     saltpeter.TargetRef
+	ref     model.TargetRef
 	run     string
 	machine string
 	job     string
-	latest  saltpeter.Target
+	latest  model.Target
 	changes []stateChange
 
 	claimedAt  time.Time // when the target's run was claimed
@@ -47,7 +47,7 @@ type targetHistory struct {
 type stateChange struct {
 	at      time.Time
 	index   uint64
-	state   saltpeter.TargetState
+	state   model.TargetState
 	assumed bool
 	isBack  bool // the result is assumed, but the wrapper has reconnected
 }
@@ -68,9 +68,9 @@ type commitLog struct {
 
 	mu            sync.Mutex // guards the fields below
 	byIndex       map[uint64]*committedEntry
-	targets       map[saltpeter.TargetRef]*targetHistory
-	acked         map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
-	startedRuns   map[uint64]bool                // runs that earlier entries started
+	targets       map[model.TargetRef]*targetHistory
+	acked         map[model.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
+	startedRuns   map[uint64]bool            // runs that earlier entries started
 	firstSent     map[sentUpdate]time.Time
 	overlaps      overlapChecker
 	forgottenUpTo uint64 // see forgetRecords
@@ -78,11 +78,11 @@ type commitLog struct {
 
 func newCommitLog(w *world) *commitLog {
 	return &commitLog{
-		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[saltpeter.TargetRef]*targetHistory{},
-		acked: map[saltpeter.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
+		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[model.TargetRef]*targetHistory{},
+		acked: map[model.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
 		firstSent: map[sentUpdate]time.Time{},
 		overlaps: overlapChecker{
-			hasResult: map[saltpeter.TargetRef]bool{}, unresolvedRuns: map[uint64]*saltpeter.Run{},
+			hasResult: map[model.TargetRef]bool{}, unresolvedRuns: map[uint64]*model.Run{},
 			skipCounts: map[string]uint64{},
 		},
 	}
@@ -145,7 +145,7 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	if c.w.plan.traits != nil {
 		// The grant of a reboot also ends other jobs' launches on that machine.
 		for ref, target := range c.targets {
-			if target.latest.State == saltpeter.Launched {
+			if target.latest.State == model.Launched {
 				c.updateTargetHistories(commit, view, ref.Run)
 			}
 		}
@@ -153,9 +153,9 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	for _, j := range c.w.plan.jobs {
 		// An entry that sets a run's targets may also end earlier runs: the runs that it replaces, and the retries that
 		// it supersedes.
-		replaces := j.queue == saltpeter.QueueReplace
-		view.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
-			mayHaveEnded := commit.setsTargets() && (replaces || r.Cause == saltpeter.CauseRetry)
+		replaces := j.queue == model.QueueReplace
+		view.RunsOfJob(j.name, 0, func(r *model.Run) bool {
+			mayHaveEnded := commit.setsTargets() && (replaces || r.Cause == model.CauseRetry)
 			if mayHaveEnded || strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
 				c.updateTargetHistories(commit, view, r.Num)
 			}
@@ -175,8 +175,8 @@ func (c *commitLog) recordDeferredRuns(commit *committedEntry, view *fsm.View) {
 	if !slices.ContainsFunc(commit.cmds, mayCreateRuns) {
 		return
 	}
-	view.Runs(0, func(r *saltpeter.Run) bool {
-		isDeferred := r.Cause == saltpeter.CauseCatchUp || r.PlannedMillis != 0
+	view.Runs(0, func(r *model.Run) bool {
+		isDeferred := r.Cause == model.CauseCatchUp || r.PlannedMillis != 0
 		if isDeferred && !c.startedRuns[r.Num] {
 			commit.deferredRuns = append(commit.deferredRuns, *r)
 			c.w.history.logf("#%d creates %s (%s) on %v", commit.index, r.ID, r.Cause, r.Machines)
@@ -201,21 +201,21 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 		runByMachine := map[string]string{}
 		newFullRun := ""
 		blockingRun := ""
-		view.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
+		view.RunsOfJob(j.name, 0, func(r *model.Run) bool {
 			if r.State.Final() {
 				return true
 			}
 			if len(r.Machines) == 0 { // the run is for all machines
 				// The view is from after the entry, so machines that it granted may have been silent at the claim.
-				silent := int(r.Counts[saltpeter.Launched]) + commit.countGrants(r.Num)
+				silent := int(r.Counts[model.Launched]) + commit.countGrants(r.Num)
 				switch {
 				case slices.Contains(newRuns, r.Num):
 					newFullRun = r.ID
-				case r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > silent:
+				case r.State == model.RunClaimed || r.Counts.Unfinished() > silent:
 					blockingRun = r.ID
 				}
 			}
-			view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+			view.TargetsOf(r.Num, 0, func(t model.Target) bool {
 				if other := runByMachine[t.Machine]; other != "" && !t.State.Final() {
 					c.w.history.failf("overlap", "at %d %s and %s are active together on %s",
 						commit.index, r.ID, other, t.Machine)
@@ -250,7 +250,7 @@ func (e *committedEntry) setsTargets() bool {
 
 // replacesRun reports whether the entry sets the targets of a later run of the same job, and that run replaces earlier
 // on machine.
-func (e *committedEntry) replacesRun(view *fsm.View, earlier *saltpeter.Run, machine string) bool {
+func (e *committedEntry) replacesRun(view *fsm.View, earlier *model.Run, machine string) bool {
 	return slices.ContainsFunc(e.cmds, func(cmd fsm.Command) bool {
 		set, ok := cmd.(*fsm.SetTargets)
 		if !ok || set.Run <= earlier.Num {
@@ -258,7 +258,7 @@ func (e *committedEntry) replacesRun(view *fsm.View, earlier *saltpeter.Run, mac
 		}
 		next, _ := view.Run(set.Run)
 		def, _ := view.Definition(next.Digest)
-		return next.Job == earlier.Job && def.Queue == saltpeter.QueueReplace &&
+		return next.Job == earlier.Job && def.Queue == model.QueueReplace &&
 			(slices.Contains(set.Machines, machine) || def.NumberOfTargets > 0)
 	})
 }
@@ -290,7 +290,7 @@ func (c *commitLog) logCommands(proc *nodeProcess, commit *committedEntry) {
 			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name,
 				cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
 		case *fsm.LaunchBatch, *fsm.SetTargets:
-			launch := saltpeter.LaunchID(0)
+			launch := model.LaunchID(0)
 			if r, ok := commit.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
 				launch = r.Launch.ID
 			}
@@ -346,7 +346,7 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 	if !ok {
 		return
 	}
-	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(num, 0, func(t model.Target) bool {
 		hist := c.targets[t.Ref]
 		change := stateChange{commit.appliedAt, commit.index, t.State, t.Presumed, t.Back}
 		if hist == nil {
@@ -355,7 +355,7 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 				run:     run.ID,
 				machine: t.Machine,
 				job:     run.Job,
-				latest:  saltpeter.Target{State: saltpeter.Waiting},
+				latest:  model.Target{State: model.Waiting},
 			}
 			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
 			c.targets[t.Ref] = hist
@@ -388,27 +388,27 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 
 // allowedTransitions lists the changes of target state that the design allows. It deliberately duplicates the product's
 // rules.
-var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
-	saltpeter.Waiting: {saltpeter.Launched, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
-		saltpeter.InMaintenance},
-	saltpeter.Launched: {saltpeter.Granted, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
-		saltpeter.InMaintenance, saltpeter.Unmatched},
-	saltpeter.Granted: {saltpeter.Started, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Killed,
-		saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, // one entry may report both the start and the result
-	saltpeter.Started: {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost},
-	saltpeter.Lost:    {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.NotStarted},
+var allowedTransitions = map[model.TargetState][]model.TargetState{
+	model.Waiting: {model.Launched, model.Killed, model.NotStarted, model.Unreachable,
+		model.InMaintenance},
+	model.Launched: {model.Granted, model.Killed, model.NotStarted, model.Unreachable,
+		model.InMaintenance, model.Unmatched},
+	model.Granted: {model.Started, model.Lost, model.NotStarted, model.Killed,
+		model.OK, model.Failed, model.TimedOut}, // one entry may report both the start and the result
+	model.Started: {model.OK, model.Failed, model.TimedOut, model.Killed, model.Lost},
+	model.Lost:    {model.OK, model.Failed, model.TimedOut, model.Killed, model.NotStarted},
 }
 
-func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *saltpeter.Target) {
+func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *model.Target) {
 	allowed := allowedTransitions[target.latest.State]
 	switch {
 	case c.w.plan.usesWrapper(target.job):
 	case target.latest.Presumed:
 		// docs/salt.md: "Kills and timeouts are assumed to have worked after 30 s." A late result corrects that.
-		allowed = slices.Concat(allowedTransitions[saltpeter.Lost], []saltpeter.TargetState{saltpeter.Unmatched})
+		allowed = slices.Concat(allowedTransitions[model.Lost], []model.TargetState{model.Unmatched})
 	case !target.latest.State.Final():
 		// ARCHITECTURE.md: "launch's entry counts as the grant". The minion's check comes later.
-		allowed = slices.Concat(allowed, []saltpeter.TargetState{saltpeter.Granted, saltpeter.Unmatched})
+		allowed = slices.Concat(allowed, []model.TargetState{model.Granted, model.Unmatched})
 	}
 	if !slices.Contains(allowed, next.State) {
 		c.w.history.failf("G4", "%s on %s: %s became %s at %d",
@@ -422,7 +422,7 @@ func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistor
 
 // sentUpdate identifies an update of a wrapper. The number 0 stands for its request to start.
 type sentUpdate struct {
-	ref saltpeter.TargetRef
+	ref model.TargetRef
 	seq uint64
 }
 
@@ -442,7 +442,7 @@ func (c *commitLog) firstSentAt(update sentUpdate) time.Time {
 }
 
 // checkAck checks that an ack that a wrapper has just received covers only committed updates.
-func (c *commitLog) checkAck(ref saltpeter.TargetRef, m *wire.Message) {
+func (c *commitLog) checkAck(ref model.TargetRef, m *wire.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	target := c.targets[ref]
@@ -458,7 +458,7 @@ func (c *commitLog) checkAck(ref saltpeter.TargetRef, m *wire.Message) {
 }
 
 // checkGrant checks that a grant that a wrapper has just received is already committed.
-func (c *commitLog) checkGrant(ref saltpeter.TargetRef, p *wrapperProcess) {
+func (c *commitLog) checkGrant(ref model.TargetRef, p *wrapperProcess) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	target := c.targets[ref]
@@ -468,7 +468,7 @@ func (c *commitLog) checkGrant(ref saltpeter.TargetRef, p *wrapperProcess) {
 }
 
 // targetHistory returns a copy of the current history of one target, and whether the target is known.
-func (c *commitLog) targetHistory(ref saltpeter.TargetRef) (target targetHistory, ok bool) {
+func (c *commitLog) targetHistory(ref model.TargetRef) (target targetHistory, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known := c.targets[ref]; known != nil {
@@ -479,7 +479,7 @@ func (c *commitLog) targetHistory(ref saltpeter.TargetRef) (target targetHistory
 
 // stateSetAt returns the state that the entry at index set for a target, or Waiting if the entry did not change the
 // target.
-func (c *commitLog) stateSetAt(ref saltpeter.TargetRef, index uint64) saltpeter.TargetState {
+func (c *commitLog) stateSetAt(ref model.TargetRef, index uint64) model.TargetState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if target := c.targets[ref]; target != nil {
@@ -489,7 +489,7 @@ func (c *commitLog) stateSetAt(ref saltpeter.TargetRef, index uint64) saltpeter.
 			}
 		}
 	}
-	return saltpeter.Waiting
+	return model.Waiting
 }
 
 // findIndex returns the index of the first entry for which match returns true.
@@ -543,5 +543,5 @@ func matchWindow(reason string) func(*committedEntry) bool {
 }
 
 func isNotFound(err error) bool {
-	return saltpeter.CodeOf(err) == saltpeter.CodeNotFound
+	return model.CodeOf(err) == model.CodeNotFound
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper"
 )
@@ -50,7 +50,7 @@ func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
 	}
 	m.w.connections.Add(1)
 	conn.SetReadLimit(wire.MaxBytesToWrapper)
-	l := &link{wrapper: d.wrapper, conn: conn, exporter: exporter, targets: map[int]saltpeter.TargetRef{}}
+	l := &link{wrapper: d.wrapper, conn: conn, exporter: exporter, targets: map[int]model.TargetRef{}}
 	d.wrapper.mu.Lock()
 	d.wrapper.links = append(d.wrapper.links, l)
 	d.wrapper.mu.Unlock()
@@ -85,7 +85,7 @@ type link struct {
 	exporter []byte
 
 	mu      sync.Mutex // guards targets
-	targets map[int]saltpeter.TargetRef
+	targets map[int]model.TargetRef
 }
 
 // Exporter implements wrapper.Link.
@@ -101,7 +101,7 @@ func (l *link) Send(ctx context.Context, msg *wire.Message) error {
 		return errProcessDead
 	}
 	if msg.RunNum != 0 {
-		l.setTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
+		l.setTarget(msg.Run, model.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	}
 	if msg.Type == wire.TypeStart || msg.Type == wire.TypeResult {
 		l.recordSent(msg.Run, msg.Seq)
@@ -150,7 +150,7 @@ func (l *link) recordSent(run int, seq uint64) {
 	l.wrapper.machine.w.commits.recordSent(sentUpdate{ref, seq})
 }
 
-func (l *link) setTarget(run int, ref saltpeter.TargetRef) {
+func (l *link) setTarget(run int, ref model.TargetRef) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.targets[run] = ref
@@ -161,7 +161,7 @@ func (l *link) setTarget(run int, ref saltpeter.TargetRef) {
 func (l *link) checkMessage(msg *wire.Message) {
 	if msg.Type == wire.TypeRuns {
 		for i, r := range msg.Runs {
-			l.setTarget(i, saltpeter.TargetRef{Run: r.RunNum, Target: r.Target})
+			l.setTarget(i, model.TargetRef{Run: r.RunNum, Target: r.Target})
 		}
 	}
 	l.mu.Lock()

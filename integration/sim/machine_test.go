@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 	"github.com/syscollective/saltpeter/wrapper"
 )
@@ -33,7 +33,7 @@ type machine struct {
 	bootedAt   time.Time
 	bootTimes  []time.Time // of all boots
 	pidCounter int
-	journal    map[saltpeter.TargetRef]journalRecord
+	journal    map[model.TargetRef]journalRecord
 	locks      map[string]*lockHolder
 	wrappers   []*wrapperProcess
 	procs      map[*commandProcess]bool
@@ -64,7 +64,7 @@ func (m *machine) boot() {
 	m.boots++
 	m.down, m.bootedAt = false, time.Now()
 	m.bootTimes = append(m.bootTimes, m.bootedAt)
-	m.journal = map[saltpeter.TargetRef]journalRecord{}
+	m.journal = map[model.TargetRef]journalRecord{}
 	m.locks = map[string]*lockHolder{}
 	m.procs = map[*commandProcess]bool{}
 	m.wrappers = nil
@@ -343,8 +343,8 @@ func (l locker) release(job string) {
 // journal is one wrapper's handle on its machine's in-memory journal.
 type journal struct{ wrapper *wrapperProcess }
 
-func targetRefOf(entry wrapper.Entry) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: entry.RunNum, Target: entry.Target}
+func targetRefOf(entry wrapper.Entry) model.TargetRef {
+	return model.TargetRef{Run: entry.RunNum, Target: entry.Target}
 }
 
 // Write implements wrapper.Journal.

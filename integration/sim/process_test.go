@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
@@ -75,7 +75,7 @@ type execution struct {
 	code, signal       int
 	endedBy            string // for example "itself", "timeout or kill" or "power"
 	output             []byte
-	spec               *saltpeter.CommandSpec
+	spec               *model.CommandSpec
 	orphaned           bool // the command's wrapper was killed
 	signals            []receivedSignal
 }
@@ -106,7 +106,7 @@ func (execLog *executionLog) add(e *execution) {
 type executor struct{ wrapper *wrapperProcess }
 
 // Prepare implements wrapper.Executor.
-func (x executor) Prepare(_ context.Context, spec *saltpeter.CommandSpec) (wrapper.Process, error) {
+func (x executor) Prepare(_ context.Context, spec *model.CommandSpec) (wrapper.Process, error) {
 	m := x.wrapper.machine
 	m.gate.wait()
 	if x.wrapper.isKilled() {
@@ -136,7 +136,7 @@ func (x executor) Prepare(_ context.Context, spec *saltpeter.CommandSpec) (wrapp
 // commandProcess is a simulated child process of a wrapper. It waits until Exec is called, and then runs the command.
 type commandProcess struct {
 	parent       *wrapperProcess
-	spec         *saltpeter.CommandSpec
+	spec         *model.CommandSpec
 	script       commandScript
 	pid          int
 	outputReader *io.PipeReader

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // readChecker keeps reading through the API of all nodes, and checks these rules:

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // The commands under the key "reboot".
@@ -110,7 +110,7 @@ func newRebootPlan(seed uint64) *plan {
 	if p.unreachableAfter > 0 { // the plan switches machines off at about second 10
 		patch.extraYAML = append(patch.extraYAML, "catch_up: 1m", "unreachable: ignore")
 	}
-	patch.queue = []string{"", "", saltpeter.QueueWait}[rng.IntN(3)]
+	patch.queue = []string{"", "", model.QueueWait}[rng.IntN(3)]
 	p.jobs = []testJob{patch, p.jobs[0]}
 	p.traits = map[string]bootTraits{}
 	for _, name := range p.machines {

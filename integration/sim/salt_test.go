@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -251,7 +251,7 @@ func (s *fakeSalt) runRenewalStep(m *machine, job salttest.Job) {
 // saltCommand records what a command without a wrapper really did. It is guarded by fakeSalt.mu.
 type saltCommand struct {
 	run, machine string
-	jobID        saltpeter.LaunchID
+	jobID        model.LaunchID
 	startedAt    time.Time
 	boot         int
 	isRunning    bool

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // leaderFaults lists the faults that interruptLeaderAfter can inject.
@@ -45,7 +45,7 @@ func (w *world) missOnlyScheduledTime() bool {
 	w.machineByName("m2").powerOff()
 	hasEnded := func() bool {
 		runs := w.runsOfJob("nightly")
-		return len(runs) == 1 && runs[0].State.Final() && runs[0].Counts[saltpeter.Unreachable] == 1
+		return len(runs) == 1 && runs[0].State.Final() && runs[0].Counts[model.Unreachable] == 1
 	}
 	if !w.waitFor(45*time.Second, "m2 to be unreachable", hasEnded) {
 		return false
@@ -82,7 +82,7 @@ func TestCatchUpRunsOnceDespiteLeaderFault(t *testing.T) {
 				w.waitFor(2*time.Minute, "m2 to catch up", func() bool { return w.countStarts("m2") > 0 })
 				w.sleep(2 * time.Minute) // several rounds of pings
 				runs := w.runsOfJob("nightly")
-				if len(runs) != 2 || runs[0].Cause != saltpeter.CauseCatchUp || runs[0].State != saltpeter.RunOK {
+				if len(runs) != 2 || runs[0].Cause != model.CauseCatchUp || runs[0].State != model.RunOK {
 					t.Errorf("got %d runs, and the newest is %+v; want 2 and a successful catch-up", len(runs), runs[0])
 				}
 				if m1, m2 := w.countStarts("m1"), w.countStarts("m2"); m1 != 1 || m2 != 1 {
@@ -110,7 +110,7 @@ func TestManualRunEndsWaitForCatchUp(t *testing.T) {
 		w.sleep(time.Minute)
 		w.injectEvent(event{kind: "power-leader", duration: 5 * time.Second})
 		w.sleep(time.Minute)
-		isCatchUp := func(r *saltpeter.Run) bool { return r.Cause == saltpeter.CauseCatchUp }
+		isCatchUp := func(r *model.Run) bool { return r.Cause == model.CauseCatchUp }
 		if slices.ContainsFunc(w.runsOfJob("nightly"), isCatchUp) || w.countStarts("m2") != 1 {
 			t.Errorf("m2 started %d commands, want 1 and no catch-up run", w.countStarts("m2"))
 		}

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // follower returns a node other than the latest leader.
@@ -137,7 +137,7 @@ func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
 				if runs < 18 {
 					t.Errorf("got %d runs in 40 s, want at least 18", runs)
 				}
-				w.lastLeader.Load().proc.Load().state.View().Jobs("", func(j saltpeter.JobStatus) bool {
+				w.lastLeader.Load().proc.Load().state.View().Jobs("", func(j model.JobStatus) bool {
 					if j.Skipped != 0 {
 						t.Errorf("%d ticks of %s were skipped, want 0", j.Skipped, j.Job.Name)
 					}

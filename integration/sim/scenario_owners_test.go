@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // stoppable is something that an operator can stop. The scope "pause" means the pause of a job.
@@ -39,7 +39,7 @@ type belief struct {
 func (o *operator) request(send func(context.Context, *client.Client) error) {
 	o.w.waitFor(time.Minute, "an answer to the operator", func() bool {
 		err := o.withClient(o.randomRunningNode(), requestTimeout, send)
-		return err == nil || saltpeter.CodeOf(err) == saltpeter.CodeConflict
+		return err == nil || model.CodeOf(err) == model.CodeConflict
 	})
 }
 

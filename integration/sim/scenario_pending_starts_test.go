@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runsOfJob returns the job's runs from a random running node, newest first.
-func (w *world) runsOfJob(name string) (runs []*saltpeter.Run) {
-	w.operator.randomRunningNode().proc.Load().state.View().RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
+func (w *world) runsOfJob(name string) (runs []*model.Run) {
+	w.operator.randomRunningNode().proc.Load().state.View().RunsOfJob(name, 0, func(r *model.Run) bool {
 		runs = append(runs, r)
 		return true
 	})
@@ -44,7 +44,7 @@ func TestRetrySurvivesLeaderCrashes(t *testing.T) {
 		first.start()
 		w.waitFor(30*time.Second, "the retry to fail", func() bool {
 			runs := w.runsOfJob("flaky")
-			return len(runs) == 2 && runs[0].State == saltpeter.RunFailed && runs[0].Cause == saltpeter.CauseRetry &&
+			return len(runs) == 2 && runs[0].State == model.RunFailed && runs[0].Cause == model.CauseRetry &&
 				!runs[0].TriedAgain()
 		})
 		second.start()
@@ -58,7 +58,7 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 	for name, maintenanceEnds := range map[string]bool{"lifted": true, "goes on": false} {
 		t.Run(name, func(t *testing.T) {
 			slow := manualJob("slow", commandScript{duration: 100 * time.Second, outputBytes: 100, onSIGTERM: "exit"})
-			slow.queue = saltpeter.QueueWait
+			slow.queue = model.QueueWait
 			runScenario(t, 3, []testJob{slow}, func(t *testing.T, w *world) {
 				if w.startAndWaitForExec("slow") == nil {
 					return
@@ -80,8 +80,8 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 					if !queued.State.Final() {
 						return false
 					}
-					ran := queued.State == saltpeter.RunFailed
-					skippedWithReason := queued.State == saltpeter.RunNoTargets && queued.Text != ""
+					ran := queued.State == model.RunFailed
+					skippedWithReason := queued.State == model.RunNoTargets && queued.Text != ""
 					if queued.Tick%60 != 59 || maintenanceEnds != ran || (!maintenanceEnds && !skippedWithReason) {
 						w.history.failf("wait", "the start that waited is %+v", queued)
 					}

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // deployJob returns a job on machine m1 that is never due. It allows overlap, so that nothing hides a second run.
@@ -67,11 +67,11 @@ func TestPreventedPlannedStartsAreRecorded(t *testing.T) {
 		w.sleep(time.Until(inMaintenance.at) + 10*time.Second)
 		w.injectEvent(event{kind: "power-all", duration: 2 * time.Minute})
 		w.waitFor(3*time.Minute, "the late start", func() bool { return w.countStarts("m1") > 0 })
-		var reasons []saltpeter.SkipReason
+		var reasons []model.SkipReason
 		for _, skip := range w.lastLeader.Load().proc.Load().state.View().Skips("deploy") {
 			reasons = append(reasons, skip.Reason)
 		}
-		want := []saltpeter.SkipReason{saltpeter.SkipMaintenance, saltpeter.SkipMissed}
+		want := []model.SkipReason{model.SkipMaintenance, model.SkipMissed}
 		if !slices.Equal(reasons, want) {
 			t.Errorf("skip reasons = %v, want %v", reasons, want)
 		}

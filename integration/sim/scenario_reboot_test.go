@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // healthyTraits describes a machine that reboots, fails its first check, and passes its second.
@@ -32,10 +32,10 @@ func (w *world) startOnAllMachines(job string) {
 const firstMachine, secondMachine = 0, 1
 
 // patchTarget returns the target at the given position in the world's first run, which must be one of patchJob.
-func (w *world) patchTarget(position uint32) saltpeter.Target {
+func (w *world) patchTarget(position uint32) model.Target {
 	var target targetHistory
 	w.waitFor(time.Minute, "the machines of the rollout", func() (ok bool) {
-		target, ok = w.commits.targetHistory(saltpeter.TargetRef{Run: 1, Target: position})
+		target, ok = w.commits.targetHistory(model.TargetRef{Run: 1, Target: position})
 		return ok
 	})
 	return target.latest
@@ -86,9 +86,9 @@ func (w *world) waitForMoment(moment string) (machine string) {
 
 // assertPatchResult waits for the machine's result in the first run of patchJob. It checks that result, and how many
 // times the machine has run reboot.command.
-func (w *world) assertPatchResult(position uint32, state saltpeter.TargetState, text string, reboots int) {
+func (w *world) assertPatchResult(position uint32, state model.TargetState, text string, reboots int) {
 	w.t.Helper()
-	var got saltpeter.Target
+	var got model.Target
 	w.waitFor(3*rebootTimeout, "the machine's result", func() bool {
 		got = w.patchTarget(position)
 		return got.State.Final()
@@ -102,8 +102,8 @@ func (w *world) assertPatchResult(position uint32, state saltpeter.TargetState, 
 
 func (w *world) assertBothRebooted() {
 	w.t.Helper()
-	w.assertPatchResult(firstMachine, saltpeter.OK, "", 1)
-	w.assertPatchResult(secondMachine, saltpeter.OK, "", 1)
+	w.assertPatchResult(firstMachine, model.OK, "", 1)
+	w.assertPatchResult(secondMachine, model.OK, "", 1)
 }
 
 func (w *world) assertRolloutStopped() {
@@ -173,7 +173,7 @@ func TestRebootTimeoutStopsRollout(t *testing.T) {
 			runScenarioPlan(t, newPatchPlan(1, tt.traits), func(_ *testing.T, w *world) {
 				w.startOnAllMachines(patchJobName)
 
-				w.assertPatchResult(firstMachine, saltpeter.Failed, tt.wantText, tt.reboots)
+				w.assertPatchResult(firstMachine, model.Failed, tt.wantText, tt.reboots)
 				w.assertRolloutStopped()
 			})
 		})
@@ -187,7 +187,7 @@ func TestMissingRebootProgramFailsBeforeTimeout(t *testing.T) {
 		w.waitForMoment(stepReboot)
 		began := time.Now()
 
-		w.assertPatchResult(firstMachine, saltpeter.Failed, "127", 1)
+		w.assertPatchResult(firstMachine, model.Failed, "127", 1)
 		if took := time.Since(began); took > rebootTimeout/2 {
 			t.Errorf("the machine was held for %s of %s", took, rebootTimeout)
 		}
@@ -215,7 +215,7 @@ func TestRebootTimeoutIgnoresTimeWithoutLeader(t *testing.T) {
 
 				w.injectEvent(event{kind: fault, duration: rebootTimeout + 10*time.Second})
 
-				w.assertPatchResult(firstMachine, saltpeter.OK, "", 1)
+				w.assertPatchResult(firstMachine, model.OK, "", 1)
 			})
 		})
 	}
@@ -266,7 +266,7 @@ func TestKillDuringRebootStopsRollout(t *testing.T) {
 				w.operator.killRun(event{choice2: 3 * uint64(slices.Index(w.plan.machines, machine))}) // only there
 
 				w.assertRolloutStopped()
-				w.assertPatchResult(firstMachine, saltpeter.Killed, tt.wantText, tt.reboots)
+				w.assertPatchResult(firstMachine, model.Killed, tt.wantText, tt.reboots)
 				w.executions.mu.Lock()
 				defer w.executions.mu.Unlock()
 				for _, exec := range w.executions.steps {
@@ -283,13 +283,13 @@ func TestKillDuringRebootStopsRollout(t *testing.T) {
 func TestMaintenancePreventsRebootUntilItBegins(t *testing.T) {
 	tests := []struct {
 		moment    string
-		wantState saltpeter.TargetState
+		wantState model.TargetState
 		wantText  string
 		reboots   int
 	}{
-		{momentCommand, saltpeter.Failed, "was not rebooted", 0},
-		{stepIf, saltpeter.Failed, "was not rebooted", 0},
-		{momentDown, saltpeter.OK, "", 1},
+		{momentCommand, model.Failed, "was not rebooted", 0},
+		{stepIf, model.Failed, "was not rebooted", 0},
+		{momentDown, model.OK, "", 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.moment, func(t *testing.T) {
@@ -327,9 +327,9 @@ func TestOtherJobRunsAfterReboot(t *testing.T) {
 		name, key string
 		wantCause string
 	}{
-		{"retry", "retry: {times: 3, delay: 10s}", saltpeter.CauseRetry},
-		{"catch_up", "catch_up: 1h", saltpeter.CauseCatchUp},
-		{"resource", "uses: [disk]", saltpeter.CauseTick},
+		{"retry", "retry: {times: 3, delay: 10s}", model.CauseRetry},
+		{"catch_up", "catch_up: 1h", model.CauseCatchUp},
+		{"resource", "uses: [disk]", model.CauseTick},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -341,10 +341,10 @@ func TestOtherJobRunsAfterReboot(t *testing.T) {
 			runScenarioPlan(t, p, func(t *testing.T, w *world) {
 				w.operator.startJob(event{}) // patchJob, only on m1
 
-				w.assertPatchResult(firstMachine, saltpeter.OK, "", 1)
+				w.assertPatchResult(firstMachine, model.OK, "", 1)
 				w.waitFor(time.Minute, "the other job to succeed", func() bool {
-					return slices.ContainsFunc(w.runsOfJob("other"), func(r *saltpeter.Run) bool {
-						return r.State == saltpeter.RunOK
+					return slices.ContainsFunc(w.runsOfJob("other"), func(r *model.Run) bool {
+						return r.State == model.RunOK
 					})
 				})
 				newest := w.runsOfJob("other")[0]

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -90,7 +90,7 @@ func (w *world) describeRun(targets []*targetHistory) (executed, failures string
 		if hasRun[targetKey{target.run, target.machine}] {
 			machines = append(machines, target.machine)
 		}
-		if state := target.latest.State; state != saltpeter.OK && !state.IsSkipped() {
+		if state := target.latest.State; state != model.OK && !state.IsSkipped() {
 			failures += target.machine + ": " + target.latest.Text + "\n"
 		}
 	}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -104,7 +104,7 @@ func (w *world) jobIndex(name string) int {
 }
 
 // latestTarget returns the recorded state of the target in the job's newest run. The job must have a single target.
-func (w *world) latestTarget(name string) (latest saltpeter.Target, ok bool) {
+func (w *world) latestTarget(name string) (latest model.Target, ok bool) {
 	for _, target := range w.commits.targetHistories() {
 		if target.job == name {
 			latest, ok = target.latest, true
@@ -133,7 +133,7 @@ func TestCommandSurvivesHourLongOutage(t *testing.T) {
 		}
 		w.waitFor(time.Minute, "the result", func() bool {
 			got, _ := w.latestTarget("long")
-			return got.State == saltpeter.Failed && got.Code == 3 && got.Stored == 200_000
+			return got.State == model.Failed && got.Code == 3 && got.Stored == 200_000
 		})
 	})
 }
@@ -153,7 +153,7 @@ func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
 		first.kill(false)
 		w.waitFor(3*time.Minute, "the result", func() bool {
 			got, _ := w.latestTarget("long")
-			return got.State == saltpeter.OK && got.Stored == 5000 && !got.Replaced
+			return got.State == model.OK && got.Stored == 5000 && !got.Replaced
 		})
 		first.start()
 	})
@@ -181,7 +181,7 @@ func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
 		w.waitFor(time.Minute, "both machines to be done", func() bool {
 			done := 0
 			for _, target := range w.commits.targetHistories() {
-				if target.latest.State == saltpeter.OK && target.latest.Stored == 5000 {
+				if target.latest.State == model.OK && target.latest.Stored == 5000 {
 					done++
 				}
 			}
@@ -205,14 +205,14 @@ func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
 		w.onGrant.Store(&pauseOnce)
 		w.operator.startJob(event{kind: "start"})
 		w.sleep(90 * time.Second)
-		if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
+		if got, ok := w.latestTarget("late"); !ok || got.State != model.Lost || !got.Presumed {
 			t.Errorf("target after 90 s = %+v, want presumed lost", got)
 		}
 		w.net.Resume("m1")
 		w.machineByName("m1").gate.open()
 		w.waitFor(30*time.Second, "the wrapper's report", func() bool {
 			got, _ := w.latestTarget("late")
-			return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
+			return got.State == model.NotStarted && !got.Presumed && got.Replaced
 		})
 		if n := len(w.executionsByTarget()); n != 0 {
 			t.Errorf("%d commands were executed, want 0", n)
@@ -232,10 +232,10 @@ func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
 		// Wait until the start of the command is recorded.
 		w.sleep(10 * time.Second)
 		m := w.machineByName("m1")
-		target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
+		target := func() model.Target { got, _ := w.latestTarget("again"); return got }
 		w.forEachNodePath(m, w.net.CutBoth)
 		w.waitFor(2*time.Minute, "silence to become an outcome",
-			func() bool { return target().State == saltpeter.Lost })
+			func() bool { return target().State == model.Lost })
 		w.net.HealAll()
 		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
 			return
@@ -251,13 +251,13 @@ func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
 		m.reboot(time.Second)
 		rebootedAt := time.Now()
 		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
-		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost ||
+		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != model.Lost ||
 			!target().Presumed {
 			t.Errorf("after %s: target = %+v, want presumed lost after at least 50s", d, target())
 		}
 		w.operator.startJob(event{kind: "start"})
 		w.waitFor(30*time.Second, "another run",
-			func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
+			func() bool { return w.countRuns("again") == 2 && target().State == model.Started })
 		w.operator.killRun(event{choice2: 1})
 	})
 }
@@ -290,7 +290,7 @@ func TestManualRunStartsOnceAfterUnknownOutcome(t *testing.T) {
 
 // countRuns returns the number of runs of the job in the leader's state.
 func (w *world) countRuns(job string) (n int) {
-	w.lastLeader.Load().proc.Load().state.View().RunsOfJob(job, 0, func(*saltpeter.Run) bool { n++; return true })
+	w.lastLeader.Load().proc.Load().state.View().RunsOfJob(job, 0, func(*model.Run) bool { n++; return true })
 	return n
 }
 
@@ -381,7 +381,7 @@ func TestKillReachesCommand(t *testing.T) {
 				}
 				w.waitFor(timeout+time.Second, "the end of the command", func() bool {
 					got, _ := w.latestTarget("long")
-					return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
+					return got.State == model.Killed && got.Code == 143 && !got.Presumed
 				})
 				for _, exec := range w.executionsByTarget() {
 					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
@@ -407,13 +407,13 @@ func TestKillWithoutNotificationArrivesWithHeartbeat(t *testing.T) {
 		w.operator.killRun(event{choice2: 1})
 		w.waitFor(10*time.Second, "the end of the command", func() bool {
 			got, _ := w.latestTarget("quiet")
-			return got.State == saltpeter.Killed && !got.Presumed
+			return got.State == model.Killed && !got.Presumed
 		})
 	})
 }
 
 // resumeWithWrongSecret sends a resume request with a secret that is not the grant holder's, and returns the response.
-func resumeWithWrongSecret(t *testing.T, ctx context.Context, l *link, target saltpeter.Target) *wire.Message {
+func resumeWithWrongSecret(t *testing.T, ctx context.Context, l *link, target model.Target) *wire.Message {
 	t.Helper()
 	send := func(m *wire.Message) {
 		b, err := wire.Encode(m)

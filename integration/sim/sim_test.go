@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -228,7 +228,7 @@ func (w *world) quiesce() bool {
 	return w.waitFor(200*time.Second+rolloutTime, "every run and every wrapper to end", func() bool {
 		// Repeat this on every poll, because some standby wrappers start late. A wrapper that is stopped between a
 		// launch and its grant would fail that start.
-		isLaunched := func(t *targetHistory) bool { return t.latest.State == saltpeter.Launched }
+		isLaunched := func(t *targetHistory) bool { return t.latest.State == model.Launched }
 		if !slices.ContainsFunc(w.commits.targetHistories(), isLaunched) {
 			for _, m := range w.machines {
 				m.stopStandbyWrappers()

@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -299,7 +299,7 @@ func (s *sites) runNoisyJob() {
 	s.waitFor(time.Minute, "the output of noisy", func() bool {
 		target, _ := s.latestTarget("noisy")
 		s.backlogBytes = int(target.Stored)
-		return target.State == saltpeter.OK
+		return target.State == model.OK
 	})
 }
 

@@ -16,9 +16,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // weekStart is four days before the clocks go back in Berlin, and forward in Adelaide.
@@ -217,10 +217,10 @@ func (w *world) forgetRecords() {
 	c.forgottenUpTo = slices.Max(slices.Collect(maps.Keys(c.byIndex)))
 	c.byIndex = map[uint64]*committedEntry{}
 	c.firstSent = map[sentUpdate]time.Time{}
-	c.acked = map[saltpeter.TargetRef]uint64{}
+	c.acked = map[model.TargetRef]uint64{}
 	c.startedRuns = map[uint64]bool{}
 	clear(c.overlaps.hasResult)
-	maps.DeleteFunc(c.targets, func(_ saltpeter.TargetRef, t *targetHistory) bool { return t.latest.State.Final() })
+	maps.DeleteFunc(c.targets, func(_ model.TargetRef, t *targetHistory) bool { return t.latest.State.Final() })
 	c.mu.Unlock()
 
 	for _, m := range w.machines {

@@ -26,9 +26,9 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
-	"github.com/syscollective/saltpeter/internal/zones"
 )
 
 // "make screenshots" sets these flags.

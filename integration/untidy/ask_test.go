@@ -9,11 +9,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/grep"
-	"github.com/syscollective/saltpeter/internal/jobmetrics"
+	"github.com/syscollective/saltpeter/app/jobmetrics"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/grep"
 )
 
 // This file asks what a user would ask, and adds the answers of the API's summaries and the metrics to the history.
@@ -27,9 +27,9 @@ type askedNode struct {
 }
 
 func (n askedNode) Read(context.Context, bool) (summary.View, error) { return n.w.store.View(), nil }
-func (askedNode) Source(string, saltpeter.Digest) string             { return "" }
+func (askedNode) Source(string, model.Digest) string                 { return "" }
 
-func (askedNode) Output(context.Context, saltpeter.TargetRef) (summary.Output, error) {
+func (askedNode) Output(context.Context, model.TargetRef) (summary.Output, error) {
 	return nil, fs.ErrNotExist
 }
 

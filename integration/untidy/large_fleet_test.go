@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 // BenchmarkUnsteadyFleet counts the messages about a job that fails on a random 1 % of 10,000 machines every five
@@ -47,7 +47,7 @@ func BenchmarkUnsteadyFleet(b *testing.B) {
 
 // runOnFleet runs the first job on all machines at once, and then lets the leader report for five minutes.
 func (w *world) runOnFleet(fleet []string, failPercent int) {
-	started, err := w.commit(&fsm.StartRun{Request: saltpeter.StartRequest{Job: w.jobs[0].name, Key: w.now.String()}})
+	started, err := w.commit(&fsm.StartRun{Request: model.StartRequest{Job: w.jobs[0].name, Key: w.now.String()}})
 	w.check(err)
 	run := started.(fsm.RunStarted).Run
 	_, err = w.commit(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: fleet})
@@ -57,15 +57,15 @@ func (w *world) runOnFleet(fleet []string, failPercent int) {
 
 	var commands []fsm.Command
 	for i, machine := range fleet {
-		ref, nonce := saltpeter.TargetRef{Run: run, Target: uint32(i)}, saltpeter.Nonce{1}
-		wrapper := saltpeter.WrapperInfo{Launch: launched.(fsm.BatchLaunched).Launch.ID, Machine: machine, BootID: "b"}
-		result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}
+		ref, nonce := model.TargetRef{Run: run, Target: uint32(i)}, model.Nonce{1}
+		wrapper := model.WrapperInfo{Launch: launched.(fsm.BatchLaunched).Launch.ID, Machine: machine, BootID: "b"}
+		result := model.Update{Kind: model.UpdateResult, Seq: 1}
 		if w.chance(failPercent) {
 			result.Code = 1
 		}
 		commands = append(commands,
-			&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}},
-			&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: nonce, Updates: []saltpeter.Update{result}}}})
+			&fsm.StartTarget{Ask: model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: wrapper}},
+			&fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: nonce, Updates: []model.Update{result}}}})
 	}
 	for batch := range slices.Chunk(commands, 1000) {
 		w.commitAll(batch)

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // This file simulates the scheduler and the wrappers. It proposes the commands that they would propose.
@@ -25,17 +25,17 @@ type run struct {
 	num      uint64
 	job      *jobHistory
 	start    *start
-	seen     *saltpeter.Run // the run when it was last observed
-	wrappers []*wrapper     // those that have not delivered their results
+	seen     *model.Run // the run when it was last observed
+	wrappers []*wrapper // those that have not delivered their results
 }
 
 // wrapper runs one command on a machine.
 type wrapper struct {
-	ref      saltpeter.TargetRef
+	ref      model.TargetRef
 	machine  *machine
 	command  *period // its end is in the future while the command runs
 	code     int
-	cause    saltpeter.EndCause
+	cause    model.EndCause
 	lastSeen instant
 	isLost   bool
 	rebooted bool
@@ -43,13 +43,13 @@ type wrapper struct {
 
 // unansweredLaunch is a launch on a machine that is off.
 type unansweredLaunch struct {
-	ref      saltpeter.TargetRef
+	ref      model.TargetRef
 	deadline instant
 }
 
 func (w *world) expireUnansweredLaunches() {
 	for len(w.unanswered) > 0 && w.unanswered[0].deadline <= w.now {
-		w.endTarget(w.unanswered[0].ref, saltpeter.Launched, saltpeter.Unreachable, nil)
+		w.endTarget(w.unanswered[0].ref, model.Launched, model.Unreachable, nil)
 		w.unanswered = w.unanswered[1:]
 	}
 }
@@ -111,14 +111,14 @@ func (w *world) claimTicks() {
 
 func (w *world) claimTick(job *jobHistory, due instant) {
 	status, _ := w.store.View().Job(job.name)
-	claim := saltpeter.Claim{
-		Job: job.name, Digest: status.Digest, Tick: origin.Add(due).Unix(), Cause: saltpeter.CauseTick,
+	claim := model.Claim{
+		Job: job.name, Digest: status.Digest, Tick: origin.Add(due).Unix(), Cause: model.CauseTick,
 	}
 	if w.now-due > misfireGrace {
-		claim.Skip = saltpeter.SkipMissed
+		claim.Skip = model.SkipMissed
 	}
 	startsBefore := len(job.starts)
-	w.mustApply(&fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+	w.mustApply(&fsm.ClaimRuns{Claims: []model.Claim{claim}})
 
 	switch {
 	case claim.Skip != 0:
@@ -150,15 +150,15 @@ func (w *world) onlyLostCommand(job *jobHistory) (command *period) {
 
 // advanceRun sets the run's machines, or launches its next batch.
 func (w *world) advanceRun(r *run) {
-	if r.seen.State == saltpeter.RunClaimed && w.store.View().Held(r.num) == nil && w.chance(80) {
+	if r.seen.State == model.RunClaimed && w.store.View().Held(r.num) == nil && w.chance(80) {
 		w.matchMachines(r)
 	}
 	counts := r.seen.Counts
-	if r.seen.State != saltpeter.RunRunning || counts[saltpeter.Waiting] != uint32(counts.Unfinished()) {
+	if r.seen.State != model.RunRunning || counts[model.Waiting] != uint32(counts.Unfinished()) {
 		return
 	}
 
-	var launch *saltpeter.Launch
+	var launch *model.Launch
 	w.apply(&fsm.LaunchBatch{Run: r.num, Batch: len(r.seen.Batches)}, func(result any) {
 		launch = result.(fsm.BatchLaunched).Launch
 	})
@@ -166,13 +166,13 @@ func (w *world) advanceRun(r *run) {
 		return
 	}
 	for i, name := range launch.Machines {
-		w.startWrapper(r, launch.ID, saltpeter.TargetRef{Run: r.num, Target: launch.Targets[i]}, w.machines[name])
+		w.startWrapper(r, launch.ID, model.TargetRef{Run: r.num, Target: launch.Targets[i]}, w.machines[name])
 	}
 }
 
 func (w *world) matchMachines(r *run) {
 	if r.keys.every > 0 && r.job.work == nil && w.chance(2) {
-		w.apply(&fsm.EndRun{Run: r.num, State: saltpeter.RunLaunchFailed, Text: "Salt is down"}, func(any) {
+		w.apply(&fsm.EndRun{Run: r.num, State: model.RunLaunchFailed, Text: "Salt is down"}, func(any) {
 			if len(r.seen.Machines) == 0 || len(r.start.attempts) > 1 {
 				w.recordResult(r, wholeJob, failed)
 				return
@@ -200,7 +200,7 @@ func (w *world) matchMachines(r *run) {
 		w.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
 	if len(machines) == 0 {
-		w.apply(&fsm.EndRun{Run: r.num, State: saltpeter.RunNoTargets, Text: "no machine matches"}, func(any) {
+		w.apply(&fsm.EndRun{Run: r.num, State: model.RunNoTargets, Text: "no machine matches"}, func(any) {
 			for _, name := range r.seen.Machines {
 				w.recordResult(r, name, notTargeted)
 			}
@@ -219,7 +219,7 @@ func (w *world) matchMachines(r *run) {
 }
 
 // keysOf returns the newest version of the job that has the definition, or fallback if there is none.
-func (j *jobHistory) keysOf(definition *saltpeter.Job, fallback jobKeys) jobKeys {
+func (j *jobHistory) keysOf(definition *model.Job, fallback jobKeys) jobKeys {
 	if len(j.versions) == 1 {
 		return j.versions[0]
 	}
@@ -232,20 +232,20 @@ func (j *jobHistory) keysOf(definition *saltpeter.Job, fallback jobKeys) jobKeys
 	return fallback
 }
 
-func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.TargetRef, m *machine) {
+func (w *world) startWrapper(r *run, launch model.LaunchID, ref model.TargetRef, m *machine) {
 	if m.isOff(w.now) {
 		w.unanswered = append(w.unanswered, unansweredLaunch{ref, w.now + w.answerTimeout})
 		w.expireUnansweredLaunches()
 		return
 	}
 	if r.keys.overlap != "allow" && w.holdsLock(r.job, m) {
-		w.endTarget(ref, saltpeter.Launched, saltpeter.NotStarted, nil)
+		w.endTarget(ref, model.Launched, model.NotStarted, nil)
 		return
 	}
 
 	isGranted := false
-	info := saltpeter.WrapperInfo{Launch: launch, Machine: m.name, BootID: "boot"}
-	request := saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: info}
+	info := model.WrapperInfo{Launch: launch, Machine: m.name, BootID: "boot"}
+	request := model.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: info}
 	w.apply(&fsm.StartTarget{Ask: request}, func(result any) { isGranted = result.(fsm.GrantResult).Granted })
 	if !isGranted {
 		return
@@ -264,7 +264,7 @@ func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.Ta
 	}
 	if r.keys.timeout > 0 && duration > r.keys.timeout {
 		duration = r.keys.timeout
-		wr.cause = saltpeter.EndTimeout
+		wr.cause = model.EndTimeout
 	}
 	wr.command = &period{w.now, w.now + duration}
 	r.commands[m.name] = wr.command
@@ -272,10 +272,10 @@ func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.Ta
 	if len(r.start.attempts) > 1 || duration > 2*time.Minute {
 		w.note(r.job.name, "  %s begins on %s", r.id, m.name)
 	}
-	w.sendUpdate(wr, saltpeter.Update{Kind: saltpeter.UpdateStarted}, nil)
+	w.sendUpdate(wr, model.Update{Kind: model.UpdateStarted}, nil)
 }
 
-var nonce = saltpeter.Nonce{1}
+var nonce = model.Nonce{1}
 
 func (w *world) holdsLock(job *jobHistory, m *machine) bool {
 	isRunning := func(wr *wrapper) bool { return wr.machine == m && wr.command.to > w.now }
@@ -296,7 +296,7 @@ func (w *world) stepWrapper(r *run, wr *wrapper) (isDone bool) {
 		if !wr.isLost && w.now-wr.lastSeen >= lostAfter {
 			wr.isLost = true
 			target, _ := w.store.View().Target(wr.ref)
-			w.endTarget(wr.ref, target.State, saltpeter.Lost, nil)
+			w.endTarget(wr.ref, target.State, model.Lost, nil)
 		}
 		return false
 	}
@@ -305,42 +305,42 @@ func (w *world) stepWrapper(r *run, wr *wrapper) (isDone bool) {
 	target, _ := w.store.View().Target(wr.ref)
 	if target.Killing && wr.command.to > w.now {
 		wr.command.to = w.now
-		wr.cause = saltpeter.EndKill
+		wr.cause = model.EndKill
 	}
 	if wr.command.to > w.now {
 		if wr.isLost {
 			wr.isLost = false
-			w.sendUpdate(wr, saltpeter.Update{Kind: saltpeter.UpdateStarted}, nil)
+			w.sendUpdate(wr, model.Update{Kind: model.UpdateStarted}, nil)
 		}
 		return false
 	}
 
-	r.wasCutShort = r.wasCutShort || (wr.cause != saltpeter.EndExit && !wr.rebooted)
+	r.wasCutShort = r.wasCutShort || (wr.cause != model.EndExit && !wr.rebooted)
 	result := failed
 	switch {
-	case r.killedAt != never && (wr.cause == saltpeter.EndKill || wr.rebooted):
+	case r.killedAt != never && (wr.cause == model.EndKill || wr.rebooted):
 		result = stopped
-	case wr.code == 0 && wr.cause == saltpeter.EndExit && !wr.rebooted:
+	case wr.code == 0 && wr.cause == model.EndExit && !wr.rebooted:
 		result = succeeded
 	}
 	record := func(any) { w.recordResult(r, name, result) }
 	if wr.rebooted {
-		w.endTarget(wr.ref, target.State, saltpeter.Failed, record)
+		w.endTarget(wr.ref, target.State, model.Failed, record)
 	} else {
-		w.sendUpdate(wr, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: wr.code, Cause: wr.cause}, record)
+		w.sendUpdate(wr, model.Update{Kind: model.UpdateResult, Seq: 1, Code: wr.code, Cause: wr.cause}, record)
 	}
 	wr.command.to = w.now
 	return true
 }
 
-func (w *world) sendUpdate(wr *wrapper, update saltpeter.Update, record func(any)) {
-	report := saltpeter.Report{Ref: wr.ref, Nonce: nonce, Updates: []saltpeter.Update{update}}
-	w.apply(&fsm.Report{Reports: []saltpeter.Report{report}}, record)
+func (w *world) sendUpdate(wr *wrapper, update model.Update, record func(any)) {
+	report := model.Report{Ref: wr.ref, Nonce: nonce, Updates: []model.Update{update}}
+	w.apply(&fsm.Report{Reports: []model.Report{report}}, record)
 }
 
-func (w *world) endTarget(ref saltpeter.TargetRef, from, to saltpeter.TargetState, record func(any)) {
-	end := saltpeter.TargetEnd{Target: ref.Target, From: from, State: to, Text: "the leader has decided"}
-	w.apply(&fsm.EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{end}}, record)
+func (w *world) endTarget(ref model.TargetRef, from, to model.TargetState, record func(any)) {
+	end := model.TargetEnd{Target: ref.Target, From: from, State: to, Text: "the leader has decided"}
+	w.apply(&fsm.EndTargets{Run: ref.Run, Ends: []model.TargetEnd{end}}, record)
 }
 
 func (w *world) recordResult(r *run, machine string, o outcome) {
@@ -370,7 +370,7 @@ func (w *world) observeRuns() {
 		if r.matchedAt == never && stored.Counts.Total() > 0 {
 			r.matchedAt = w.now
 		}
-		view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(r.num, 0, func(t model.Target) bool {
 			hasResult := slices.ContainsFunc(r.results, func(other result) bool { return other.machine == t.Machine })
 			if t.State.Final() && !hasResult {
 				w.recordResult(r, t.Machine, outcomeWithoutReport(r, &t))
@@ -384,30 +384,30 @@ func (w *world) observeRuns() {
 	}
 }
 
-func outcomeWithoutReport(r *run, t *saltpeter.Target) outcome {
+func outcomeWithoutReport(r *run, t *model.Target) outcome {
 	switch {
-	case t.EndReason == saltpeter.ReasonRestored:
+	case t.EndReason == model.ReasonRestored:
 		return interrupted
-	case t.State == saltpeter.Killed && r.killedAt != never:
+	case t.State == model.Killed && r.killedAt != never:
 		return stopped
-	case t.State == saltpeter.Unmatched || t.WasRequestedButUnmatched():
+	case t.State == model.Unmatched || t.WasRequestedButUnmatched():
 		return notTargeted
-	case t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled:
+	case t.State == model.NotStarted && t.EndReason == model.ReasonCanceled:
 		return spared
 	}
-	return map[saltpeter.TargetState]outcome{
-		saltpeter.Killed: failed, saltpeter.Lost: lost, saltpeter.NotStarted: notStarted, saltpeter.Unreachable: off,
-		saltpeter.InMaintenance: inMaintenance, saltpeter.Overlapping: busy,
+	return map[model.TargetState]outcome{
+		model.Killed: failed, model.Lost: lost, model.NotStarted: notStarted, model.Unreachable: off,
+		model.InMaintenance: inMaintenance, model.Overlapping: busy,
 	}[t.State]
 }
 
-func (w *world) addRun(stored *saltpeter.Run) {
+func (w *world) addRun(stored *model.Run) {
 	job := w.job(stored.Job)
 	r := &run{num: stored.Num, job: job, attempt: &attempt{
 		id: stored.ID, keys: *job.keysAt(w.now), commands: map[string]*period{},
 		began: w.now, ended: never, matchedAt: never, killedAt: never,
 	}}
-	if stored.Cause == saltpeter.CauseRetry {
+	if stored.Cause == model.CauseRetry {
 		r.start = w.runs[slices.IndexFunc(w.runs, func(other *run) bool { return other.id == stored.Parent })].start
 	} else {
 		r.start = &start{
@@ -426,7 +426,7 @@ func (w *world) addRun(stored *saltpeter.Run) {
 
 	w.note(job.name, "%s is created (%s %s) %v %v",
 		r.id, stored.Cause, stored.Parent, stored.Machines, stored.Parameters)
-	if stored.Cause == saltpeter.CauseAfter {
+	if stored.Cause == model.CauseAfter {
 		w.note(r.keys.after+r.keys.afterFailure, "=> %s starts after %s", r.id, stored.Parent)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 )
 
 // operate does one random thing that an operator might do. Actions that the cluster refuses leave no trace.
@@ -52,7 +52,7 @@ func (w *world) kill(job *jobHistory) {
 		command.Machines = []string{oneOf(w.dice, r.wrappers...).machine.name}
 	}
 	stored, _ := w.store.View().Run(r.num)
-	isReplaced := strings.HasPrefix(stored.KilledBy, saltpeter.KilledByNextStart) // the next start got there first
+	isReplaced := strings.HasPrefix(stored.KilledBy, model.KilledByNextStart) // the next start got there first
 	w.apply(command, func(any) {
 		if len(command.Machines) == 0 && !isReplaced {
 			r.killedAt = min(r.killedAt, w.now)
@@ -62,7 +62,7 @@ func (w *world) kill(job *jobHistory) {
 }
 
 func (w *world) startManually(job *jobHistory) {
-	request := saltpeter.StartRequest{Job: job.name}
+	request := model.StartRequest{Job: job.name}
 	if w.chance(60) {
 		request.Machines = someOf(w.dice, 30, job.keysAt(w.now).targets)
 	}
@@ -83,13 +83,13 @@ func (w *world) rerunFailed(job *jobHistory) {
 		}
 		if len(machines) > 0 {
 			machines = someOf(w.dice, 80, machines)
-			w.request(job, saltpeter.StartRequest{Job: job.name, Parent: s.last().id, Machines: machines})
+			w.request(job, model.StartRequest{Job: job.name, Parent: s.last().id, Machines: machines})
 		}
 		return
 	}
 }
 
-func (w *world) request(job *jobHistory, request saltpeter.StartRequest) {
+func (w *world) request(job *jobHistory, request model.StartRequest) {
 	request.Key = fmt.Sprint(w.index)
 	if job.keysAt(w.now).hasParameters && w.chance(50) {
 		request.Parameters = map[string]string{"VERSION": "beta"}
@@ -201,14 +201,14 @@ func (w *world) endWindowsLike(model *window) {
 }
 
 // stored converts the window to the product's form, without its times.
-func (w *window) stored() saltpeter.Window {
+func (w *window) stored() model.Window {
 	switch {
 	case w.job != "":
-		return saltpeter.Window{Scope: saltpeter.ScopeJob, Name: w.job, Pause: w.isPause}
+		return model.Window{Scope: model.ScopeJob, Name: w.job, Pause: w.isPause}
 	case w.machine != "":
-		return saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: w.machine}
+		return model.Window{Scope: model.ScopeMachine, Name: w.machine}
 	default:
-		return saltpeter.Window{Scope: saltpeter.ScopeAll}
+		return model.Window{Scope: model.ScopeAll}
 	}
 }
 

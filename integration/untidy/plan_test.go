@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // fleetSize is the number of machines that a message still lists by name.
@@ -103,18 +103,18 @@ func newJobKeys(d dice, fleet []string) jobKeys {
 }
 
 // definition converts the keys to the product's form.
-func (keys *jobKeys) definition(name string) *saltpeter.Job {
-	job := &saltpeter.Job{
+func (keys *jobKeys) definition(name string) *model.Job {
+	job := &model.Job{
 		Name: name, Group: name, Command: "work", Targets: keys.targets, TargetType: "list",
-		UseWrapper: true, Start: saltpeter.StartClaim, OutputLimit: 1 << 20,
-		Schedule: saltpeter.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		UseWrapper: true, Start: model.StartClaim, OutputLimit: 1 << 20,
+		Schedule: model.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 
 		NumberOfTargets: keys.numberOfTargets,
-		Batch:           saltpeter.Batch{Size: keys.batchSize},
-		StopAfter:       saltpeter.MachineLimit{Machines: keys.stopAfterFailures},
-		Unreachable:     saltpeter.Share(keys.unreachablePercent * 100),
-		Success:         saltpeter.Share(keys.successPercent % 100 * 100),
-		Retry:           saltpeter.Retry{Times: keys.retries, Delay: keys.retryDelay, Lost: keys.retriesLost},
+		Batch:           model.Batch{Size: keys.batchSize},
+		StopAfter:       model.MachineLimit{Machines: keys.stopAfterFailures},
+		Unreachable:     model.Share(keys.unreachablePercent * 100),
+		Success:         model.Share(keys.successPercent % 100 * 100),
+		Retry:           model.Retry{Times: keys.retries, Delay: keys.retryDelay, Lost: keys.retriesLost},
 		CatchUp:         keys.catchUp,
 		Timeout:         keys.timeout,
 		After:           keys.after,
@@ -135,7 +135,7 @@ func (keys *jobKeys) definition(name string) *saltpeter.Job {
 	case "allow":
 		job.AllowOverlap = true
 	case "machine":
-		job.Overlap = saltpeter.OverlapMachine
+		job.Overlap = model.OverlapMachine
 	default:
 		job.Queue = keys.overlap
 	}

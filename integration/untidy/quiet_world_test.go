@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // quietWorld is a world in which only what the test says goes wrong. It has one job, "j", with one channel.
@@ -69,8 +69,8 @@ func (s *quietWorld) failOn(machines ...string) {
 
 // start starts the job on the given machines, or on all, and returns once the first batch has been launched.
 func (s *quietWorld) start(machines ...string) {
-	s.request(s.jobs[0], saltpeter.StartRequest{Job: "j", Machines: machines})
-	for r := s.runs[len(s.runs)-1]; r.seen.State == saltpeter.RunClaimed; {
+	s.request(s.jobs[0], model.StartRequest{Job: "j", Machines: machines})
+	for r := s.runs[len(s.runs)-1]; r.seen.State == model.RunClaimed; {
 		s.advanceRun(r)
 	}
 }
@@ -99,7 +99,7 @@ func (s *quietWorld) expectFailingOn(want ...string) {
 
 // startAsPlanned plans a start for a few seconds from now, and makes it when it is due.
 func (s *quietWorld) startAsPlanned(key string) {
-	request := saltpeter.StartRequest{Job: "j", Key: key, At: s.wall().Add(stepInterval).Unix()}
+	request := model.StartRequest{Job: "j", Key: key, At: s.wall().Add(stepInterval).Unix()}
 	var id string
 	s.apply(&fsm.StartRun{Request: request}, func(result any) { id = result.(fsm.RunStarted).RunID })
 	s.pass(stepInterval)

@@ -17,11 +17,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/app/documents"
+	"github.com/syscollective/saltpeter/app/delivery"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/sinks"
 )
@@ -64,7 +64,7 @@ func (w *world) deliver() {
 		r.Stored = bytes.Clone(r.Stored)
 		box.records = append(box.records, r)
 		for _, channel := range r.Channels {
-			box.awaited[saltpeter.ReaderOfChannel(channel)] = r.Seq
+			box.awaited[model.ReaderOfChannel(channel)] = r.Seq
 		}
 		return true
 	}))
@@ -76,7 +76,7 @@ func (w *world) deliver() {
 	defer cancel()
 	box.world = w
 	box.finish = cancel
-	forwarder := &documents.EventForwarder{
+	forwarder := &delivery.EventForwarder{
 		Cluster: "untidy", Node: "node", State: w.store, Feed: box, Outputs: noOutput{},
 		Page: func(string, string) string { return "" }, Log: slog.New(slog.DiscardHandler),
 	}
@@ -165,6 +165,6 @@ func (b *mailbox) receive(conn net.Conn) error {
 // noOutput implements sinks.OutputStore for commands that print nothing.
 type noOutput struct{}
 
-func (noOutput) Output(saltpeter.TargetRef, int64, []byte) (int, error) { return 0, io.EOF }
+func (noOutput) Output(model.TargetRef, int64, []byte) (int, error) { return 0, io.EOF }
 
-func (noOutput) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return nil, nil }
+func (noOutput) Gaps(model.TargetRef) ([]model.OutputGap, error) { return nil, nil }

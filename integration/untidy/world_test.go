@@ -13,9 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
@@ -179,7 +179,7 @@ func (w *world) addWaitingJob() {
 	}
 	w.jobs = append(w.jobs, &jobHistory{name: waitingJob, versions: []jobKeys{keys}, work: work})
 	w.activateConfig()
-	w.mustApply(&fsm.SetWindows{Windows: []saltpeter.Window{stored}})
+	w.mustApply(&fsm.SetWindows{Windows: []model.Window{stored}})
 	w.windows = append(w.windows, maintenance)
 }
 
@@ -312,10 +312,10 @@ func (w *world) check(err error) {
 
 // activateConfig activates the newest version of each job.
 func (w *world) activateConfig() {
-	settings := saltpeter.DefaultSettings()
+	settings := model.DefaultSettings()
 	for _, name := range channelNames {
-		settings.Channels = append(settings.Channels, saltpeter.Channel{
-			Name: name, Kind: saltpeter.ChannelWebhook, URLs: []string{"http://webhook.test/" + name},
+		settings.Channels = append(settings.Channels, model.Channel{
+			Name: name, Kind: model.ChannelWebhook, URLs: []string{"http://webhook.test/" + name},
 		})
 	}
 	encodedSettings, err := json.Marshal(settings)
@@ -328,10 +328,10 @@ func (w *world) activateConfig() {
 			encoded, err := keys.definition(job.name).Encode()
 			w.check(err)
 			definitions.Encoded = append(definitions.Encoded, encoded)
-			config.Jobs = append(config.Jobs, saltpeter.JobDigest{Name: job.name, Digest: saltpeter.DigestOf(encoded)})
+			config.Jobs = append(config.Jobs, model.JobDigest{Name: job.name, Digest: model.DigestOf(encoded)})
 		}
 	}
-	slices.SortFunc(config.Jobs, func(a, b saltpeter.JobDigest) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(config.Jobs, func(a, b model.JobDigest) int { return strings.Compare(a.Name, b.Name) })
 	_, err = w.commit(definitions)
 	w.check(err)
 	w.mustApply(config)

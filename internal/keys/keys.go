@@ -34,7 +34,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // Size is the length of a key in bytes.

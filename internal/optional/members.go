@@ -4,12 +4,12 @@ import (
 	"hash/maphash"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // MemberReader is implemented by launchers whose matches also depend on the machines that a job had last.
 type MemberReader interface {
-	Members(job *saltpeter.Job) Members
+	Members(job *model.Job) Members
 }
 
 // Members holds the machines of a job's last run, in any order.
@@ -31,8 +31,8 @@ func (m Members) Key() MembersKey { return MembersKey{hashSet(m.Current), hashSe
 const heldPrefix = "the masters' pillar for it doesn't match the targets, so it runs nothing"
 
 // IsMember reports whether a run's targets matched the machine. Only its text marks a stored target that was held.
-func IsMember(t *saltpeter.Target) bool {
-	isUnmatched := t.State == saltpeter.Unmatched || t.EndReason == saltpeter.ReasonNotMatched
+func IsMember(t *model.Target) bool {
+	isUnmatched := t.State == model.Unmatched || t.EndReason == model.ReasonNotMatched
 	return !isUnmatched && !strings.HasPrefix(t.Text, heldPrefix)
 }
 

@@ -5,23 +5,23 @@ package optional
 import (
 	"context"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // DepartureRecorder is implemented by a state that ends the failures of machines which have left a job.
 type DepartureRecorder interface {
 	// FailedMachines returns the machines whose departure the run should record.
-	FailedMachines(run *saltpeter.Run) []string
+	FailedMachines(run *model.Run) []string
 	// SetTargetsAfterDepartures is like SetTargets, but machines may be empty. left must not be.
 	SetTargetsAfterDepartures(
-		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, left []string,
+		ctx context.Context, run uint64, machines []model.ResolvedMachine, left []string,
 	) error
 }
 
 // TargetExpander is implemented by launchers whose targets can refer to definitions elsewhere, such as nodegroups.
 type TargetExpander interface {
 	// ExpandedTargets returns a text that changes with those definitions, as of the last match.
-	ExpandedTargets(job *saltpeter.Job) string
+	ExpandedTargets(job *model.Job) string
 }
 
 // MachineLocator is implemented by launchers that have several ways to reach a machine.
@@ -32,5 +32,5 @@ type MachineLocator interface {
 
 // StreamingJudge is a Prestarter that reports each confirmation as it arrives, so a silent minion holds up no other.
 type StreamingJudge interface {
-	JudgeEach(ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string)) error
+	JudgeEach(ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string)) error
 }

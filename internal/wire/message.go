@@ -29,7 +29,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Version is the version of the protocol between wrappers and gateways. A gateway lists the versions that it supports
@@ -176,7 +176,7 @@ type Message struct {
 	// HasReloaded is set in a "start" message if the minion has reloaded its data during the run's start delay.
 	HasReloaded bool `json:"reloaded,omitempty"`
 	// Spec describes the command to run. It is set in a "grant" message.
-	Spec *saltpeter.CommandSpec `json:"spec,omitempty"`
+	Spec *model.CommandSpec `json:"spec,omitempty"`
 	// Kill is set in a "grant" message if the run has already been killed. The wrapper must not start the command.
 	Kill bool `json:"kill,omitempty"`
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -29,9 +29,9 @@ type Subject struct {
 	// InvalidExpressions lists further expressions that the master must reject.
 	InvalidExpressions []saltclient.TargetExpression
 	// CountedJob returns the function and arguments of a job whose executions can be counted.
-	CountedJob func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
+	CountedJob func(id model.LaunchID) (function string, kwargs map[string]any)
 	// Executions returns how many times each minion has run the CountedJob job with the given ID.
-	Executions func(t *testing.T, id saltpeter.LaunchID) map[string]int
+	Executions func(t *testing.T, id model.LaunchID) map[string]int
 	// FailingJob returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. RejectedJob
 	// returns a job that Salt can't run. Either may be nil if the subject does not support it.
 	FailingJob, RejectedJob func() (function string, kwargs map[string]any)
@@ -420,7 +420,7 @@ func checkHealth(t *testing.T, s *Subject) {
 
 func checkConcurrentCalls(t *testing.T, s *Subject) {
 	const n = 20
-	ids := make([]saltpeter.LaunchID, n)
+	ids := make([]model.LaunchID, n)
 	errs := make([]error, n)
 	// salt-api works on one request at a time, and needs about a second for each.
 	ctx, cancel := context.WithTimeout(t.Context(), 4*s.Timeout)
@@ -455,7 +455,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 
 // masterMethodCallsByName returns a map from method name to a function that calls that method. It covers every Master
 // method that takes a context.
-func (s *Subject) masterMethodCallsByName(id saltpeter.LaunchID) map[string]func(context.Context) error {
+func (s *Subject) masterMethodCallsByName(id model.LaunchID) map[string]func(context.Context) error {
 	fun, kwargs := s.CountedJob(id)
 	return map[string]func(context.Context) error{
 		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },

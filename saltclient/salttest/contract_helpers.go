@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -17,12 +17,12 @@ import (
 var lastID atomic.Int64
 
 // nextLaunchID returns a new ID that is based on the clock, and is greater than all earlier ones.
-func nextLaunchID() saltpeter.LaunchID {
+func nextLaunchID() model.LaunchID {
 	for {
 		last := lastID.Load()
-		next := max(last+1, int64(saltpeter.LaunchIDAt(time.Now())))
+		next := max(last+1, int64(model.LaunchIDAt(time.Now())))
 		if lastID.CompareAndSwap(last, next) {
-			return saltpeter.LaunchID(next)
+			return model.LaunchID(next)
 		}
 	}
 }
@@ -59,14 +59,14 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 
 // countedPublication returns a test job that targets e and counts its own executions. Call s.Executions to get the
 // count for each minion.
-func (s *Subject) countedPublication(id saltpeter.LaunchID, e saltclient.TargetExpression) *saltclient.Publication {
+func (s *Subject) countedPublication(id model.LaunchID, e saltclient.TargetExpression) *saltclient.Publication {
 	fun, kwargs := s.CountedJob(id)
 	return &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit}
 }
 
 // mustPublish sends a test job (see s.CountedJob) to the minions that match the given expression. The test fails unless
 // the master reports exactly the wanted minions as recipients.
-func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.TargetExpression, want ...string) {
+func (s *Subject) mustPublish(t *testing.T, id model.LaunchID, e saltclient.TargetExpression, want ...string) {
 	t.Helper()
 	p := s.countedPublication(id, e)
 	got, err := s.Master.Publish(s.timeoutContext(t), p)
@@ -77,7 +77,7 @@ func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.
 
 // waitForReturns waits until the Salt job has results from all of the given minions, and from no others. It returns the
 // results by minion.
-func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
+func (s *Subject) waitForReturns(t *testing.T, id model.LaunchID, minions ...string) map[string]saltclient.Return {
 	t.Helper()
 	ctx := s.timeoutContext(t)
 	for {
@@ -99,7 +99,7 @@ func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ..
 }
 
 // waitForExecutions waits until each of the given minions has run the job once, and no other minion has run it.
-func (s *Subject) waitForExecutions(t *testing.T, id saltpeter.LaunchID, minions ...string) {
+func (s *Subject) waitForExecutions(t *testing.T, id model.LaunchID, minions ...string) {
 	t.Helper()
 	want := make(map[string]int)
 	for _, m := range minions {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -188,7 +188,7 @@ func pingContextError(ctx context.Context) error {
 
 // Returns returns the results that have reached this master so far. It ignores the last argument, the output limit.
 func (m *FakeMaster) Returns(
-	ctx context.Context, id saltpeter.LaunchID, minions []string, _ int,
+	ctx context.Context, id model.LaunchID, minions []string, _ int,
 ) ([]saltclient.Return, error) {
 	if err := m.applyFault(ctx, "returns"); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -59,8 +59,8 @@ func newFakeSubject(omitsUncached bool) *Subject {
 			{Type: "compound", Text: []string{"( and"}},
 			{Type: "range", Text: []string{"%x"}},
 		},
-		CountedJob: func(saltpeter.LaunchID) (string, map[string]any) { return "count", nil },
-		Executions: func(_ *testing.T, id saltpeter.LaunchID) map[string]int { return fleet.Executions(id) },
+		CountedJob: func(model.LaunchID) (string, map[string]any) { return "count", nil },
+		Executions: func(_ *testing.T, id model.LaunchID) map[string]int { return fleet.Executions(id) },
 		LoseCache:  func(*testing.T) { fleet.UpdateMinion("a1", func(m *Minion) { m.UncachedOn = []string{"m1"} }) },
 		BreakCachedPillar: func(*testing.T) {
 			broken := Data{Pillar: map[string]string{"_errors": "x"}}
@@ -75,7 +75,7 @@ func newFakeSubject(omitsUncached bool) *Subject {
 	}
 }
 
-func countedPublication(id saltpeter.LaunchID, minions ...string) *saltclient.Publication {
+func countedPublication(id model.LaunchID, minions ...string) *saltclient.Publication {
 	return &saltclient.Publication{ID: id, Target: listExpr(minions...), Function: "count"}
 }
 
@@ -83,7 +83,7 @@ func countedPublication(id saltpeter.LaunchID, minions ...string) *saltclient.Pu
 func TestFakeJobDeduplication(t *testing.T) {
 	fleet := NewFleet("a", "b")
 	m1, m2 := fleet.NewMaster("m1"), fleet.NewMaster("m2")
-	publish := func(m *FakeMaster, id saltpeter.LaunchID, minions ...string) {
+	publish := func(m *FakeMaster, id model.LaunchID, minions ...string) {
 		t.Helper()
 		if _, err := m.Publish(t.Context(), countedPublication(id, minions...)); err != nil {
 			t.Fatal(err)
@@ -102,7 +102,7 @@ func TestFakeJobDeduplication(t *testing.T) {
 	if got := fleet.Executions(1); got["a"] != 2 || got["b"] != 1 {
 		t.Errorf("executions after a restart = %v, want a twice and b once", got)
 	}
-	for i := range saltpeter.LaunchID(maxRecentJobs) {
+	for i := range model.LaunchID(maxRecentJobs) {
 		publish(m1, 100+i, "b")
 	}
 	publish(m1, 1, "b")

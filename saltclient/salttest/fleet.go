@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -64,11 +64,11 @@ type Fleet struct {
 	minions    map[string]*Minion
 	groups     map[string][]string // the terms of each nodegroup
 	execute    func(minion string, p *saltclient.Publication) saltclient.Return
-	runJob     func(Job)                             // replaces execute
-	executions map[saltpeter.LaunchID]map[string]int // how often each minion has run each job
+	runJob     func(Job)                         // replaces execute
+	executions map[model.LaunchID]map[string]int // how often each minion has run each job
 	// returns holds the minions' results, by master name and job ID. A minion sends its result to the first master from
 	// which it received the job.
-	returns map[string]map[saltpeter.LaunchID][]scheduledReturn
+	returns map[string]map[model.LaunchID][]scheduledReturn
 }
 
 // scheduledReturn is a minion's result of a job, with the time when it reaches the master.
@@ -82,8 +82,8 @@ func NewFleet(ids ...string) *Fleet {
 	f := &Fleet{
 		minions:    make(map[string]*Minion),
 		groups:     make(map[string][]string),
-		executions: make(map[saltpeter.LaunchID]map[string]int),
-		returns:    make(map[string]map[saltpeter.LaunchID][]scheduledReturn),
+		executions: make(map[model.LaunchID]map[string]int),
+		returns:    make(map[string]map[model.LaunchID][]scheduledReturn),
 		execute: func(minion string, _ *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Minion: minion, Success: true}
 		},
@@ -145,7 +145,7 @@ func (f *Fleet) OnExecute(execute func(minion string, p *saltclient.Publication)
 }
 
 // Executions returns how many times each minion has run the job with the given ID.
-func (f *Fleet) Executions(id saltpeter.LaunchID) map[string]int {
+func (f *Fleet) Executions(id model.LaunchID) map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.executions[id])
@@ -225,13 +225,13 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 }
 
 // sendReturn sends a minion's result of a job to a master. f.mu must be held.
-func (f *Fleet) sendReturn(id, master string, job saltpeter.LaunchID, ret saltclient.Return) {
+func (f *Fleet) sendReturn(id, master string, job model.LaunchID, ret saltclient.Return) {
 	m := f.minions[id]
 	if m.Silent {
 		return
 	}
 	if f.returns[master] == nil {
-		f.returns[master] = make(map[saltpeter.LaunchID][]scheduledReturn)
+		f.returns[master] = make(map[model.LaunchID][]scheduledReturn)
 	}
 	ret.Minion = id
 	scheduled := scheduledReturn{arrivesAt: time.Now().Add(m.Delay), Return: ret}

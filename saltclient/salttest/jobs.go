@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -41,7 +41,7 @@ func (f *Fleet) OnJob(run func(Job)) {
 func (f *Fleet) ForgetJobsBefore(cutoff time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	first := saltpeter.LaunchIDAt(cutoff)
+	first := model.LaunchIDAt(cutoff)
 	for id := range f.executions {
 		if id >= first {
 			continue

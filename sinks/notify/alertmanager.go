@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Alertmanager takes an alert for resolved when it has not received it again for a time that the sender chooses.
@@ -55,28 +55,28 @@ type alertmanagerAlert struct {
 
 // alertNames maps each kind of alert to its "alertname" label in Alertmanager. Failed, missed and late runs share a
 // label, so that a job keeps its alert from its first problem until it has none.
-var alertNames = map[saltpeter.AlertKind]string{
-	saltpeter.AlertFailed:      "SaltpeterJobFailed",
-	saltpeter.AlertMissed:      "SaltpeterJobFailed",
-	saltpeter.AlertLate:        "SaltpeterJobFailed",
-	saltpeter.AlertQuorum:      "SaltpeterCannotLoseANode",
-	saltpeter.AlertVoters:      "SaltpeterTooFewVoters",
-	saltpeter.AlertSalt:        "SaltpeterNoSaltMaster",
-	saltpeter.AlertConfig:      "SaltpeterConfigInvalid",
-	saltpeter.AlertMaintenance: "SaltpeterMaintenanceForgotten",
-	saltpeter.AlertCertificate: "SaltpeterCertificate",
-	kindTest:                   "SaltpeterTest",
-	kindRejected:               "SaltpeterAlertRefused",
-	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
-	saltpeter.AlertChannel:     "SaltpeterChannelFails",
-	saltpeter.AlertState:       "SaltpeterStateDiffers",
-	saltpeter.AlertNode:        "SaltpeterNodeDoesNotAnswer",
-	saltpeter.AlertOverload:    "SaltpeterOverloaded",
-	saltpeter.AlertDisk:        "SaltpeterDiskFull",
-	saltpeter.AlertStopped:     "SaltpeterNodeStopped",
-	saltpeter.AlertHealth:      "SaltpeterUnhealthy",
-	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
-	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
+var alertNames = map[model.AlertKind]string{
+	model.AlertFailed:      "SaltpeterJobFailed",
+	model.AlertMissed:      "SaltpeterJobFailed",
+	model.AlertLate:        "SaltpeterJobFailed",
+	model.AlertQuorum:      "SaltpeterCannotLoseANode",
+	model.AlertVoters:      "SaltpeterTooFewVoters",
+	model.AlertSalt:        "SaltpeterNoSaltMaster",
+	model.AlertConfig:      "SaltpeterConfigInvalid",
+	model.AlertMaintenance: "SaltpeterMaintenanceForgotten",
+	model.AlertCertificate: "SaltpeterCertificate",
+	kindTest:               "SaltpeterTest",
+	kindRejected:           "SaltpeterAlertRefused",
+	model.AlertHistory:     "SaltpeterHistoryDeleted",
+	model.AlertChannel:     "SaltpeterChannelFails",
+	model.AlertState:       "SaltpeterStateDiffers",
+	model.AlertNode:        "SaltpeterNodeDoesNotAnswer",
+	model.AlertOverload:    "SaltpeterOverloaded",
+	model.AlertDisk:        "SaltpeterDiskFull",
+	model.AlertStopped:     "SaltpeterNodeStopped",
+	model.AlertHealth:      "SaltpeterUnhealthy",
+	model.AlertLeader:      "SaltpeterNodeHasNoLeader",
+	kindStartDropped:       "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }
 
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
@@ -150,7 +150,7 @@ func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now ti
 		Link:     c.Link,
 	}
 
-	if alertNames[c.Kind] == alertNames[saltpeter.AlertFailed] || c.Kind == saltpeter.AlertStopped {
+	if alertNames[c.Kind] == alertNames[model.AlertFailed] || c.Kind == model.AlertStopped {
 		out.EndsAt = now.Add(jobAlertTTL).UTC().Format(time.RFC3339)
 	}
 	if c.report != nil {

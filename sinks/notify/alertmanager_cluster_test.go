@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -80,7 +80,7 @@ func (f *fakeAlertmanager) assert(pages, firing int) {
 }
 
 func failureAndRecovery() (failure, recovery sinks.Record) {
-	return alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertFailed, true)
+	return alertEvent(1, model.AlertFailed, false), alertEvent(2, model.AlertFailed, true)
 }
 
 func TestClustersWithSameNameHaveTheirOwnAlerts(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -21,8 +21,8 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 }
 
 func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
-	type report = saltpeter.ProblemReport
-	known := saltpeter.JobProblem{Known: true}
+	type report = model.ProblemReport
+	known := model.JobProblem{Known: true}
 	steps := []struct {
 		name             string
 		report           report
@@ -57,7 +57,7 @@ func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 			Authorize: func(*http.Request) error { return nil },
 		}
 		for _, step := range steps {
-			event := alertEvent(1, saltpeter.AlertFailed, step.name == "recovery")
+			event := alertEvent(1, model.AlertFailed, step.name == "recovery")
 			event.Report = &step.report
 
 			err := sender.Send(t.Context(), newTestComposer("").compose([]sinks.Record{event}))
@@ -81,9 +81,9 @@ func testAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 }
 
 func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
-	event := alertEvent(1, saltpeter.AlertFailed, true)
+	event := alertEvent(1, model.AlertFailed, true)
 	event.Since = event.Millis
-	event.Report = &saltpeter.ProblemReport{}
+	event.Report = &model.ProblemReport{}
 	change := newTestComposer("").changeFromEvent(&event, false)
 	endsAfter := func(d time.Duration) int {
 		return len(new(Alertmanager).alertsOf("", &change, time.UnixMilli(event.Millis).Add(d)))
@@ -95,8 +95,8 @@ func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
 }
 
 func TestNewsThatHasEndedFiresForAMinute(t *testing.T) {
-	event := alertEvent(1, saltpeter.AlertFailed, false)
-	event.Report = &saltpeter.ProblemReport{PastNews: 5}
+	event := alertEvent(1, model.AlertFailed, false)
+	event.Report = &model.ProblemReport{PastNews: 5}
 	change := newTestComposer("").changeFromEvent(&event, false)
 
 	alerts := new(Alertmanager).alertsOf("", &change, time.Date(2027, 1, 1, 3, 0, 0, 0, time.UTC))

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -35,14 +35,14 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 		Authorize: func(*http.Request) error { return nil },
 	}
 	composer := newTestComposer("x")
-	quorum := alertEvent(4, saltpeter.AlertQuorum, false)
+	quorum := alertEvent(4, model.AlertQuorum, false)
 	quorum.Job = ""
 	quorum.Group = ""
 	quorum.Text = "The cluster can't lose another of its 3 nodes"
 	events := []sinks.Record{
-		alertEvent(1, saltpeter.AlertFailed, false),
-		alertEvent(2, saltpeter.AlertMissed, false),
-		alertEvent(3, saltpeter.AlertMissed, true),
+		alertEvent(1, model.AlertFailed, false),
+		alertEvent(2, model.AlertMissed, false),
+		alertEvent(3, model.AlertMissed, true),
 		quorum,
 	}
 	if err := alertmanager.Send(t.Context(), composer.compose(events)); err != nil {
@@ -83,7 +83,7 @@ func TestChannelRepeatsActiveAlerts(t *testing.T) {
 			Sender:   sender,
 			Composer: newTestComposer("x"),
 			Ended:    func() []sinks.Record { return nil },
-			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)} },
+			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, model.AlertFailed, false)} },
 		}
 		for range 10 {
 			c.Keep(t.Context(), sinks.StatusReporter{})
@@ -101,7 +101,7 @@ func TestChannelRepeatsResolvedAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender := &scriptedSender{}
 		jobAlert := func(name string, resolved bool) sinks.Record {
-			r := alertEvent(1, saltpeter.AlertFailed, resolved)
+			r := alertEvent(1, model.AlertFailed, resolved)
 			r.Job = name
 			return r
 		}
@@ -156,17 +156,17 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	defer s.Close()
 	h := &Heartbeats{
 		Client:  http.DefaultClient,
-		Failing: saltpeter.JobProblems{},
+		Failing: model.JobProblems{},
 		OK:      func(run string) bool { return run == "late" },
 		Address: func(job string) string {
 			return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
 		},
 	}
 	finishedEvent := func(seq uint64, job, state string) sinks.Record {
-		return sinks.Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunFinished, Job: job, State: state}}
+		return sinks.Record{Event: model.Event{Seq: seq, Type: model.EventRunFinished, Job: job, State: state}}
 	}
 	late := sinks.Record{
-		Event: saltpeter.Event{Seq: 9, Type: saltpeter.EventMachineResult, Job: "b", Run: "late", Again: true},
+		Event: model.Event{Seq: 9, Type: model.EventMachineResult, Job: "b", Run: "late", Again: true},
 	}
 	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
@@ -207,7 +207,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 	host, address := strings.TrimPrefix(s.URL, "http://"), s.URL
 	h := &Heartbeats{
 		Client:  http.DefaultClient,
-		Failing: saltpeter.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"),
+		Failing: model.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"),
 		Address: func(job string) string {
 			if job == "gone" {
 				return ""
@@ -229,7 +229,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		"<html>ok</html>":                        "",
 	} {
 		response = text
-		finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+		finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
 		if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +241,7 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		}
 	}
 	response = "OK (not found)"
-	finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
 	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
@@ -257,10 +257,10 @@ func TestHeartbeatsStopRetryingRemovedURL(t *testing.T) {
 	address := s.URL
 	h := &Heartbeats{
 		Client:  s.Client(),
-		Failing: saltpeter.JobProblems{},
+		Failing: model.JobProblems{},
 		Address: func(string) string { return address },
 	}
-	finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+	finished := sinks.Record{Event: model.Event{Seq: 1, Type: model.EventRunFinished, Job: "backup"}}
 	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // minAlertDuration gives Alertmanager the time to notify about a problem that had already ended when it was reported.
@@ -36,7 +36,7 @@ func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []aler
 	if now.Sub(c.endedAtOnce) < minAlertDuration {
 		return nil // a repeat brings the end
 	}
-	report := cmp.Or(c.report, &saltpeter.ProblemReport{})
+	report := cmp.Or(c.report, &model.ProblemReport{})
 	own := alertVariant{known: a.KnownLabel && report.WasMarked}
 	alerts := []alertmanagerAlert{toAlertmanagerAlert(cluster, c, own, now)}
 	if report.News != 0 {
@@ -75,7 +75,7 @@ func (a *Alertmanager) omitNeedlessEnds(
 	if !slices.ContainsFunc(alerts, func(alert alertmanagerAlert) bool { return alert.isSuperseded }) {
 		return alerts
 	}
-	firing, ok := a.listAlerts(ctx, endpoint, "alertname="+alertNames[saltpeter.AlertFailed])
+	firing, ok := a.listAlerts(ctx, endpoint, "alertname="+alertNames[model.AlertFailed])
 	if !ok {
 		return alerts
 	}

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -23,13 +23,13 @@ type webhookRig struct {
 	mu       sync.Mutex
 	events   []sinks.Record
 	moved    chan struct{}
-	cursor   saltpeter.FeedReader
+	cursor   model.FeedReader
 	accepted []string // each message's jobs, after + for a failure and - for a recovery
 }
 
 // startWebhookRig starts the Reader. respond gets the request's context and the message's jobs, and returns the status.
 func startWebhookRig(t *testing.T, respond func(ctx context.Context, jobs string) int) *webhookRig {
-	r := &webhookRig{moved: make(chan struct{}), cursor: saltpeter.FeedReader{Name: "notify:ops", Next: 1}}
+	r := &webhookRig{moved: make(chan struct{}), cursor: model.FeedReader{Name: "notify:ops", Next: 1}}
 	server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		var m Message
 		_ = json.NewDecoder(req.Body).Decode(&m)
@@ -66,7 +66,7 @@ func startWebhookRig(t *testing.T, respond func(ctx context.Context, jobs string
 func (r *webhookRig) add(pause time.Duration, changes ...string) {
 	r.mu.Lock()
 	for _, change := range changes {
-		e := alertEvent(uint64(len(r.events)+1), saltpeter.AlertFailed, change[0] == '-')
+		e := alertEvent(uint64(len(r.events)+1), model.AlertFailed, change[0] == '-')
 		e.Job = change[1:]
 		r.events = append(r.events, e)
 	}
@@ -107,13 +107,13 @@ func (r *webhookRig) Moved() <-chan struct{} {
 
 func (*webhookRig) Begin() uint64 { return 1 }
 
-func (r *webhookRig) Mark(string) saltpeter.FeedReader {
+func (r *webhookRig) Mark(string) model.FeedReader {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.cursor
 }
 
-func (r *webhookRig) Move(_ context.Context, cursor saltpeter.FeedReader) error {
+func (r *webhookRig) Move(_ context.Context, cursor model.FeedReader) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cursor = cursor

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -91,8 +91,8 @@ type Channel struct {
 }
 
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
-func (c *Channel) Wants(e *saltpeter.Event) bool {
-	isOutput := e.Type == saltpeter.EventOutput
+func (c *Channel) Wants(e *model.Event) bool {
+	isOutput := e.Type == model.EventOutput
 	return isOutput == c.OutputOnly && slices.Contains(e.Channels, c.Name)
 }
 
@@ -108,7 +108,7 @@ func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sin
 
 	// Remember the resolved alerts, so that Keep can resend them.
 	for i := range events {
-		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
+		if c.Active != nil && events[i].Type == model.EventAlertEnded {
 			c.resolved = append(c.resolved, events[i])
 		}
 	}

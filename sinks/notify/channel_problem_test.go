@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -16,7 +16,7 @@ func TestFailedResendIsProblemUntilOneSucceeds(t *testing.T) {
 			Sender:   &scriptedSender{errs: []error{errors.New("down"), nil}},
 			Composer: newTestComposer("x"),
 			Ended:    func() []sinks.Record { return nil },
-			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)} },
+			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, model.AlertFailed, false)} },
 		}
 
 		failed := c.Keep(t.Context(), sinks.StatusReporter{})
@@ -36,7 +36,7 @@ func TestChannelKeepsFailingAfterItsMessagesExpire(t *testing.T) {
 		sender := &scriptedSender{errs: []error{errors.New("down")}}
 		c := &Channel{Sender: sender, Composer: newTestComposer("x")}
 		reporter := sinks.StatusReporter{Problem: func(string) {}, Refused: func(uint64, string) {}}
-		events := []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}
+		events := []sinks.Record{alertEvent(1, model.AlertFailed, false)}
 		time.Sleep(maxEventAge)
 
 		if err := c.Bring(t.Context(), events, reporter); err != nil {

@@ -9,33 +9,33 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
 // fakeHistory implements RunHistory and sinks.OutputStore for run 7, which failed on db07 and db09.
 type fakeHistory struct {
 	output string
-	gaps   []saltpeter.OutputGap
+	gaps   []model.OutputGap
 }
 
-func (h fakeHistory) Wrong(run uint64, limit int) []saltpeter.Target {
+func (h fakeHistory) Wrong(run uint64, limit int) []model.Target {
 	if run != 7 {
 		return nil
 	}
-	return []saltpeter.Target{
-		{Machine: "db07", State: saltpeter.Failed, Code: 3, Stored: uint64(len(h.output))},
-		{Machine: "db09", State: saltpeter.Unreachable, Text: "no sign"},
+	return []model.Target{
+		{Machine: "db07", State: model.Failed, Code: 3, Stored: uint64(len(h.output))},
+		{Machine: "db09", State: model.Unreachable, Text: "no sign"},
 	}[:min(limit, 2)]
 }
 
-func (h fakeHistory) Output(_ saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (h fakeHistory) Output(_ model.TargetRef, off int64, p []byte) (int, error) {
 	return strings.NewReader(h.output).ReadAt(p, off)
 }
 
 func (fakeHistory) Retries(run uint64) int { return int(run) - 6 }
 
-func (h fakeHistory) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return h.gaps, nil }
+func (h fakeHistory) Gaps(model.TargetRef) ([]model.OutputGap, error) { return h.gaps, nil }
 
 func newTestComposer(output string) *Composer {
 	h := fakeHistory{output: output}
@@ -51,11 +51,11 @@ func newTestComposer(output string) *Composer {
 }
 
 // alertEvent returns an alert event of the given kind. Events with different seq values have different IDs.
-func alertEvent(seq uint64, kind saltpeter.AlertKind, resolved bool) sinks.Record {
-	e := saltpeter.Event{
+func alertEvent(seq uint64, kind model.AlertKind, resolved bool) sinks.Record {
+	e := model.Event{
 		Seq:      seq,
 		Millis:   time.Now().UnixMilli(),
-		Type:     saltpeter.EventAlertRaised,
+		Type:     model.EventAlertRaised,
 		Job:      "back up",
 		Group:    "db",
 		State:    string(kind),
@@ -64,20 +64,20 @@ func alertEvent(seq uint64, kind saltpeter.AlertKind, resolved bool) sinks.Recor
 	}
 	switch {
 	case resolved:
-		e.Type = saltpeter.EventAlertEnded
+		e.Type = model.EventAlertEnded
 		e.Run = "backup_2"
 		e.Ref.Run = 8
-	case kind == saltpeter.AlertFailed:
+	case kind == model.AlertFailed:
 		e.Run = "backup_1"
 		e.Ref.Run = 7
 		e.OK = 10
 		e.Counted = 12
 		e.Code = 3
-	case kind == saltpeter.AlertMissed:
+	case kind == model.AlertMissed:
 		e.Text = "missed"
 		e.Code = 1795392000
 		e.Counted = 4
-	case kind == saltpeter.AlertLate:
+	case kind == model.AlertLate:
 		e.Code, e.Millis = 1795392000, 1795392000_000+90*60_000
 	}
 	return sinks.Record{Event: e, Stored: fmt.Append(nil, seq)}
@@ -85,7 +85,7 @@ func alertEvent(seq uint64, kind saltpeter.AlertKind, resolved bool) sinks.Recor
 
 func TestComposeTitleAndText(t *testing.T) {
 	c := newTestComposer("\x1b[31mfirst\x1b[0m\nsecond\n\nlast: \"quoted\" & <b>\n")
-	failed := alertEvent(1, saltpeter.AlertFailed, false)
+	failed := alertEvent(1, model.AlertFailed, false)
 	m := c.compose([]sinks.Record{failed})
 	want := `back up failed on 2 of 12 machines: db07, db09 (3 times in a row)
 ` + time.UnixMilli(failed.Event.Millis).UTC().Format("2006-01-02 15:04 UTC") + `, after a retry
@@ -105,17 +105,17 @@ spctl why 'back up'`
 		record sinks.Record
 		title  string
 	}{
-		{alertEvent(2, saltpeter.AlertFailed, true), "back up is ok again, after 1h30m"},
-		{alertEvent(2, saltpeter.AlertLate, false), "back up has not finished 1h30m after it was due at 00:00 UTC"},
-		{alertEvent(2, saltpeter.AlertMissed, false), "back up was not started at 00:00 UTC, and 3 times after that"},
+		{alertEvent(2, model.AlertFailed, true), "back up is ok again, after 1h30m"},
+		{alertEvent(2, model.AlertLate, false), "back up has not finished 1h30m after it was due at 00:00 UTC"},
+		{alertEvent(2, model.AlertMissed, false), "back up was not started at 00:00 UTC, and 3 times after that"},
 	} {
 		if m := c.compose([]sinks.Record{test.record}); m.Title != test.title {
 			t.Errorf("title = %q, want %q", m.Title, test.title)
 		}
 	}
 	records := []sinks.Record{
-		alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertMissed, false),
-		alertEvent(3, saltpeter.AlertMissed, false), alertEvent(4, saltpeter.AlertFailed, true),
+		alertEvent(1, model.AlertFailed, false), alertEvent(2, model.AlertMissed, false),
+		alertEvent(3, model.AlertMissed, false), alertEvent(4, model.AlertFailed, true),
 	}
 	if recovered := c.compose(records); recovered.Title != "back up is ok again, after 1h30m" ||
 		recovered.State != "ok" || len(recovered.Changes) != 4 {
@@ -138,14 +138,14 @@ func TestComposeLimitsSize(t *testing.T) {
 	for i := range 2000 {
 		fmt.Fprintf(&long, "line %d\n", i)
 	}
-	m := newTestComposer(long.String()).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer(long.String()).compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	want := "line 0\nline 1\nline 2\nline 3\n[…]\nline 1995\nline 1996\nline 1997\nline 1998\nline 1999"
 	if m.Changes[0].Output != want {
 		t.Errorf("output = %s, want the truncated excerpt", m.Changes[0].Output)
 	}
 	var many []sinks.Record
 	for i := range 5000 {
-		many = append(many, alertEvent(uint64(i), saltpeter.AlertFailed, false))
+		many = append(many, alertEvent(uint64(i), model.AlertFailed, false))
 	}
 	m = newTestComposer("x").compose(many)
 	_, last, _ := strings.Cut(m.Text, "\nand ")
@@ -181,7 +181,7 @@ func TestOutputExcerptAppliesTerminalControls(t *testing.T) {
 		"one long line": {strings.Repeat("x", 2*outputReadBytes) + "ERROR\n", strings.Repeat("x", maxLineBytes) +
 			"…\n[…]\n…" + strings.Repeat("x", maxLineBytes-len("…ERROR")) + "ERROR"},
 	} {
-		m := newTestComposer(test.output).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+		m := newTestComposer(test.output).compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 		if got := m.Changes[0].Output; got != test.want {
 			t.Errorf("%s: %q, want %q", name, got, test.want)
 		}
@@ -192,9 +192,9 @@ func TestOutputExcerptAppliesTerminalControls(t *testing.T) {
 func TestOutputExcerptMarksGaps(t *testing.T) {
 	for _, end := range []string{"", strings.Repeat("more\n", outputReadBytes)} {
 		c := newTestComposer("")
-		c.Outputs = fakeHistory{"row 1 dele9 deleted\n" + end, []saltpeter.OutputGap{{Offset: 10, Bytes: 148}}}
+		c.Outputs = fakeHistory{"row 1 dele9 deleted\n" + end, []model.OutputGap{{Offset: 10, Bytes: 148}}}
 		c.Runs = c.Outputs.(fakeHistory)
-		got := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}).Changes[0].Output
+		got := c.compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)}).Changes[0].Output
 		if !strings.HasPrefix(got, "row 1 dele\n[148 bytes left out]\n9 deleted") {
 			t.Errorf("excerpt = %.100q, want a marker for the 148 omitted bytes", got)
 		}
@@ -240,21 +240,21 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		flaky := &scriptedSender{
 			errs: []error{downErr, &RejectionError{Err: downErr, Wait: 5 * time.Minute}, downErr, nil},
 		}
-		mustDeliver(flaky, alertEvent(1, saltpeter.AlertFailed, false))
+		mustDeliver(flaky, alertEvent(1, model.AlertFailed, false))
 		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
 			flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {
 			t.Errorf("attempts at %v, problems %v, want 4 attempts, first waits 1s and 5m, 3 problems",
 				flaky.times, problems)
 		}
 		longWait := &scriptedSender{errs: []error{&RejectionError{Err: downErr, Wait: 23 * time.Hour}, nil}}
-		mustDeliver(longWait, alertEvent(1, saltpeter.AlertFailed, false))
+		mustDeliver(longWait, alertEvent(1, model.AlertFailed, false))
 		if pause := longWait.times[1].Sub(longWait.times[0]); pause != maxRequestedDelay {
 			t.Errorf("waited %s when asked to wait 23h, want maxRequestedDelay", pause)
 		}
-		old, start := alertEvent(1, saltpeter.AlertFailed, false), time.Now()
+		old, start := alertEvent(1, model.AlertFailed, false), time.Now()
 		time.Sleep(23 * time.Hour)
 		alwaysDown := &scriptedSender{errs: []error{downErr}}
-		mustDeliver(alwaysDown, old, alertEvent(2, saltpeter.AlertFailed, false))
+		mustDeliver(alwaysDown, old, alertEvent(2, model.AlertFailed, false))
 		last := alwaysDown.messages[len(alwaysDown.messages)-1]
 		if elapsed := time.Since(start); elapsed < 47*time.Hour || elapsed > 48*time.Hour || len(rejected) != 2 ||
 			rejected[0][0] != '1' || rejected[1][0] != '2' || len(last.Changes) != 1 ||
@@ -350,7 +350,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var events []sinks.Record
 			for i := range 40 {
-				e := alertEvent(uint64(i), saltpeter.AlertFailed, false)
+				e := alertEvent(uint64(i), model.AlertFailed, false)
 				e.Job = fmt.Sprint("backup-", i)
 				events = append(events, e)
 			}
@@ -384,8 +384,8 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 
 func TestChannelWantsOnlyItsOwnEvents(t *testing.T) {
 	c := &Channel{Name: "ops"}
-	if !c.Wants(&saltpeter.Event{Channels: []string{"chat", "ops"}}) ||
-		c.Wants(&saltpeter.Event{Channels: []string{"chat"}}) {
+	if !c.Wants(&model.Event{Channels: []string{"chat", "ops"}}) ||
+		c.Wants(&model.Event{Channels: []string{"chat"}}) {
 		t.Error("want Wants to be true only for events that name this channel")
 	}
 }

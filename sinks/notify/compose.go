@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -22,24 +22,24 @@ const (
 // These kinds of changes are created by this package. They describe neither a job nor the cluster.
 const (
 	// kindTest marks a test message that an operator requested.
-	kindTest saltpeter.AlertKind = "test"
+	kindTest model.AlertKind = "test"
 	// kindRejected is the kind of notice that is sent when an earlier message could not be delivered.
-	kindRejected saltpeter.AlertKind = "refused"
+	kindRejected model.AlertKind = "refused"
 )
 
 // These kinds of changes concern a job, but are not alerts: nothing ends them, and they don't replace other changes.
 const (
 	// kindOutput marks a notification that carries the output of a run.
-	kindOutput saltpeter.AlertKind = "output"
+	kindOutput model.AlertKind = "output"
 	// kindStartDropped marks a notification about a planned start that did not run, or ran only on some machines.
-	kindStartDropped saltpeter.AlertKind = "start-dropped"
+	kindStartDropped model.AlertKind = "start-dropped"
 )
 
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
 	// Wrong returns up to limit failed targets of a run, including those of earlier attempts that were not retried.
-	Wrong(run uint64, limit int) []saltpeter.Target
+	Wrong(run uint64, limit int) []model.Target
 	// Retries returns how many failed attempts came before the given run. It returns 0 if the run is not a retry.
 	Retries(run uint64) int
 }
@@ -55,11 +55,11 @@ type Composer struct {
 	Outputs sinks.OutputStore
 	// Targets calls yield for each target of the run with the given ID, until yield returns false. It starts at the
 	// target with the index given in first.
-	Targets func(run string, first uint32, yield func(saltpeter.Target) bool)
+	Targets func(run string, first uint32, yield func(model.Target) bool)
 	// Target returns a target, if it is in the history and belongs to the job.
-	Target func(job string, ref saltpeter.TargetRef) (saltpeter.Target, bool)
+	Target func(job string, ref model.TargetRef) (model.Target, bool)
 	// LastSuccess returns a machine on which the job of the given run last succeeded before that run.
-	LastSuccess func(run uint64) (saltpeter.Target, bool)
+	LastSuccess func(run uint64) (model.Target, bool)
 	// Description returns a job's description, or "" if it has none or no longer exists.
 	Description func(job string) string
 	// HasShrunk reports whether the cluster has had three voters, and now has fewer. It may be nil.
@@ -75,10 +75,10 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 		e := &events[i].Event
 		detailed := i < maxDetailedChanges
 		change := c.changeFromEvent(&events[i], detailed)
-		if change.Kind == saltpeter.AlertLeader {
+		if change.Kind == model.AlertLeader {
 			change.Title = e.Text // only the node knows how its outage ended
 		}
-		if e.Type == saltpeter.EventOutput {
+		if e.Type == model.EventOutput {
 			remainingEvents := len(events) - i // these share what is left of the budget
 			if isVisible := c.fillChangeWithOutput(&change, e, budget, remainingEvents); !isVisible {
 				continue

@@ -8,15 +8,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
 // droppedStartEvent returns an event about a skipped start of the job that alertEvent uses.
 func droppedStartEvent(seq uint64) sinks.Record {
-	return sinks.Record{Stored: fmt.Append(nil, seq), Event: saltpeter.Event{
-		Seq: seq, Millis: time.Now().UnixMilli(), Type: saltpeter.EventStartDropped, Job: "back up", Group: "db",
-		Run: fmt.Sprint("backup_", seq), State: saltpeter.StartSkipped, Actor: "alice", Text: "the job\nis paused",
+	return sinks.Record{Stored: fmt.Append(nil, seq), Event: model.Event{
+		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventStartDropped, Job: "back up", Group: "db",
+		Run: fmt.Sprint("backup_", seq), State: model.StartSkipped, Actor: "alice", Text: "the job\nis paused",
 		Since: time.Date(2027, 3, 6, 2, 0, 0, 0, time.UTC).UnixMilli(), Channels: []string{"ops"},
 	}}
 }
@@ -42,10 +42,10 @@ func TestStartThatRanOnSomeMachinesIsPartlySkipped(t *testing.T) {
 func TestDroppedStartIsIndependentOfOtherChanges(t *testing.T) {
 	for want, events := range map[string][]sinks.Record{
 		"1 job failed (back up), 1 start did not go as planned (back up)": {
-			alertEvent(1, saltpeter.AlertFailed, false), droppedStartEvent(2),
+			alertEvent(1, model.AlertFailed, false), droppedStartEvent(2),
 		},
 		"1 start did not go as planned (back up), 1 ok again": {
-			droppedStartEvent(1), alertEvent(2, saltpeter.AlertFailed, true),
+			droppedStartEvent(1), alertEvent(2, model.AlertFailed, true),
 		},
 		"2 starts did not go as planned (back up)": {droppedStartEvent(1), droppedStartEvent(2)},
 	} {
@@ -81,8 +81,8 @@ func TestDescriptionAccompaniesEveryChangeOfJob(t *testing.T) {
 	_, c := newFakeRun("report\n")
 	c.Description = func(string) string { return "\x1b[1mRunbook:\r\nhttps://wiki.example/backup\n" }
 	for _, event := range []sinks.Record{
-		alertEvent(1, saltpeter.AlertFailed, false), alertEvent(1, saltpeter.AlertFailed, true),
-		alertEvent(1, saltpeter.AlertLate, false), outputEvent(1, 1), droppedStartEvent(1),
+		alertEvent(1, model.AlertFailed, false), alertEvent(1, model.AlertFailed, true),
+		alertEvent(1, model.AlertLate, false), outputEvent(1, 1), droppedStartEvent(1),
 	} {
 		m := c.compose([]sinks.Record{event})
 		annotations := toAlertmanagerAlert("prod", &m.Changes[0], alertVariant{}, time.Now()).Annotations
@@ -103,17 +103,17 @@ func TestLongDescriptionIsNotCutInsideLink(t *testing.T) {
 func TestLongDescriptionDoesNotDisplaceDetailsOfFailure(t *testing.T) {
 	c := newTestComposer(strings.Repeat(strings.Repeat("x", 150)+"\n", 8))
 	c.Description = func(string) string { return strings.Repeat("é", 10_000) }
-	m := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := c.compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	if len(m.Changes[0].Description) > maxDescriptionBytes || !strings.Contains(m.Text, "ended with code 3") {
 		t.Errorf("description of %d bytes, and this text:\n%s", len(m.Changes[0].Description), m.Text)
 	}
 }
 
 func TestSummaryDoesNotCountRemovedJobAsOK(t *testing.T) {
-	removal := alertEvent(2, saltpeter.AlertFailed, true)
+	removal := alertEvent(2, model.AlertFailed, true)
 	removal.Event.Job = "gone"
 	removal.Event.Run = ""
-	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, true), removal})
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, model.AlertFailed, true), removal})
 	if want := "1 ok again, 1 job removed"; m.Title != want {
 		t.Errorf("title = %q, want %q", m.Title, want)
 	}
@@ -122,13 +122,13 @@ func TestSummaryDoesNotCountRemovedJobAsOK(t *testing.T) {
 func TestRecoveryNamesMachinesInMaintenance(t *testing.T) {
 	for count, want := range []string{"", "db1 (in maintenance)", "2 machines in maintenance"} {
 		composer := newTestComposer("")
-		composer.Targets = func(_ string, _ uint32, yield func(saltpeter.Target) bool) {
-			yield(saltpeter.Target{Machine: "web1", State: saltpeter.OK})
+		composer.Targets = func(_ string, _ uint32, yield func(model.Target) bool) {
+			yield(model.Target{Machine: "web1", State: model.OK})
 			for range count {
-				yield(saltpeter.Target{Machine: "db1", State: saltpeter.InMaintenance})
+				yield(model.Target{Machine: "db1", State: model.InMaintenance})
 			}
 		}
-		title := composer.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, true)}).Title
+		title := composer.compose([]sinks.Record{alertEvent(1, model.AlertFailed, true)}).Title
 		if _, got, _ := strings.Cut(title, ", but skipped "); got != want {
 			t.Errorf("title = %q, want it to name as skipped: %q", title, want)
 		}

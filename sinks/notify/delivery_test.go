@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -21,7 +21,7 @@ var errFiltered = &RejectionError{Err: errors.New("554 message content rejected"
 func failureEvents(count int, filtered ...uint64) []sinks.Record {
 	events := make([]sinks.Record, count)
 	for i := range events {
-		events[i] = alertEvent(uint64(i), saltpeter.AlertFailed, false)
+		events[i] = alertEvent(uint64(i), model.AlertFailed, false)
 		events[i].Job = fmt.Sprint("job-", i)
 	}
 	for _, i := range filtered {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -26,8 +26,8 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	change := Change{
 		ID:     r.ID(c.Cluster),
 		Time:   formatTimestamp(e.Millis),
-		Kind:   saltpeter.AlertKind(e.State),
-		Over:   e.Type == saltpeter.EventAlertEnded,
+		Kind:   model.AlertKind(e.State),
+		Over:   e.Type == model.EventAlertEnded,
 		Since:  formatTimestamp(e.Since),
 		Job:    e.Job,
 		Group:  e.Group,
@@ -41,11 +41,11 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	}
 
 	switch {
-	case e.Type == saltpeter.EventStartDropped:
+	case e.Type == model.EventStartDropped:
 		c.describeDroppedPlannedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
-		if change.Kind == saltpeter.AlertQuorum && change.Over && c.HasShrunk != nil && c.HasShrunk() {
+		if change.Kind == model.AlertQuorum && change.Over && c.HasShrunk != nil && c.HasShrunk() {
 			change.Title = "The cluster now has fewer than three voters, and can't survive a node failure"
 		}
 	case change.Over: // the job's alert is resolved
@@ -54,15 +54,15 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	case e.Report != nil && e.Report.Problem.Kind == "": // an unsteady job is ok at the moment
 	case e.Report != nil && e.Report.Problem.Blocked:
 		c.describeBlock(&change, e)
-	case change.Kind == saltpeter.AlertLate:
+	case change.Kind == model.AlertLate:
 		change.fillFromLateRunEvent(e)
-	case change.Kind == saltpeter.AlertFailed:
+	case change.Kind == model.AlertFailed:
 		c.describeFailure(&change, e, detailed)
-	case change.Kind == saltpeter.AlertMissed:
+	case change.Kind == model.AlertMissed:
 		change.fillFromMissedRunEvent(e)
 	}
 	if e.Report != nil {
-		if !change.Over && (detailed || change.Kind != saltpeter.AlertFailed) {
+		if !change.Over && (detailed || change.Kind != model.AlertFailed) {
 			change.Reason = strings.TrimSpace(c.describeUnfinishedRun(e) + "\n" + change.Reason)
 		}
 		change.describeReport(e)
@@ -72,7 +72,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 
 // describeDroppedPlannedStart fills in the notification for a job that was planned to start at a set time, but did not
 // run or ran on only some of its machines.
-func (c *Composer) describeDroppedPlannedStart(change *Change, e *saltpeter.Event) {
+func (c *Composer) describeDroppedPlannedStart(change *Change, e *model.Event) {
 	// The title reads "JOB: the start planned for TIME by USER was partly skipped: REASON".
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
 	if e.Actor != "" {
@@ -82,7 +82,7 @@ func (c *Composer) describeDroppedPlannedStart(change *Change, e *saltpeter.Even
 	if e.Counted > 0 { // some machines ran it
 		change.Title += "partly "
 	}
-	change.Title += cmp.Or(e.State, saltpeter.StartSkipped)
+	change.Title += cmp.Or(e.State, model.StartSkipped)
 	if change.Reason != "" {
 		change.Title += ": " + change.Reason
 	}
@@ -99,38 +99,38 @@ func (c *Composer) describeDroppedPlannedStart(change *Change, e *saltpeter.Even
 
 // clusterAlertTexts holds two texts for each kind of cluster alert: the command that shows more details, and the title
 // to use when the alert is resolved. The name of the alert's subject, if any, is appended to that title.
-var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle string }{
-	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
-	saltpeter.AlertVoters:      {"spctl cluster members", "The cluster now has enough voters"},
-	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
-	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
-	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
-	saltpeter.AlertHistory:     {"spctl status", "History deletion warning cleared: "},
-	saltpeter.AlertChannel:     {"spctl notify", "Delivery no longer fails on channel "},
-	saltpeter.AlertState:       {"spctl doctor --all", "No difference is known any more in the state of "},
-	saltpeter.AlertNode:        {"spctl cluster health", "The cluster is no longer missing node "},
-	saltpeter.AlertOverload:    {"spctl cluster health", "The cluster keeps up with its work again"},
-	saltpeter.AlertDisk:        {"spctl cluster health", "There is room again on the disk of node "},
-	saltpeter.AlertStopped:     {"spctl cluster health", "Saltpeter works again on node "},
-	saltpeter.AlertHealth:      {"spctl cluster health", "There is no longer a problem with "},
-	saltpeter.AlertLeader:      {command: "spctl cluster health"},
-	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
+var clusterAlertTexts = map[model.AlertKind]struct{ command, resolvedTitle string }{
+	model.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
+	model.AlertVoters:      {"spctl cluster members", "The cluster now has enough voters"},
+	model.AlertSalt:        {"spctl doctor", "A Salt master works again"},
+	model.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
+	model.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
+	model.AlertHistory:     {"spctl status", "History deletion warning cleared: "},
+	model.AlertChannel:     {"spctl notify", "Delivery no longer fails on channel "},
+	model.AlertState:       {"spctl doctor --all", "No difference is known any more in the state of "},
+	model.AlertNode:        {"spctl cluster health", "The cluster is no longer missing node "},
+	model.AlertOverload:    {"spctl cluster health", "The cluster keeps up with its work again"},
+	model.AlertDisk:        {"spctl cluster health", "There is room again on the disk of node "},
+	model.AlertStopped:     {"spctl cluster health", "Saltpeter works again on node "},
+	model.AlertHealth:      {"spctl cluster health", "There is no longer a problem with "},
+	model.AlertLeader:      {command: "spctl cluster health"},
+	model.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
 }
 
-func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
+func (c *Change) fillFromClusterAlertEvent(e *model.Event) {
 	texts := clusterAlertTexts[c.Kind]
 	c.Title = c.Reason
 	c.Reason = ""
 	c.Command = texts.command
 	if c.Over { // the alert is resolved
-		if wasRemoved := c.Kind == saltpeter.AlertStopped && c.Title != ""; !wasRemoved {
+		if wasRemoved := c.Kind == model.AlertStopped && c.Title != ""; !wasRemoved {
 			c.Title = texts.resolvedTitle + e.Name
 		}
 		c.Command = ""
 	}
 }
 
-func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
+func (c *Change) fillFromResolvedEvent(e *model.Event) {
 	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
 	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
 	if c.isJobRemoval() { // the alert ended only because the job was removed
@@ -148,8 +148,8 @@ func (c *Composer) describeSkippedMachines(run string) string {
 	}
 	count, machine := 0, ""
 	const firstIndex = 0
-	c.Targets(run, firstIndex, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.InMaintenance {
+	c.Targets(run, firstIndex, func(t model.Target) bool {
+		if t.State == model.InMaintenance {
 			count++
 			machine = t.Machine
 		}
@@ -165,7 +165,7 @@ func (c *Composer) describeSkippedMachines(run string) string {
 	}
 }
 
-func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
+func (c *Change) fillFromLateRunEvent(e *model.Event) {
 	due := time.Unix(e.DueSecond(), 0)
 	c.Command = plain.SpctlCommand("why", e.Job)
 	if e.Text != "" { // the run has finished by now
@@ -177,7 +177,7 @@ func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s has not finished %s after it was due at %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
 }
 
-func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
+func (c *Change) fillFromMissedRunEvent(e *model.Event) {
 	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(e.DueSecond()))
 	c.Command = plain.SpctlCommand("why", e.Job)
 	if e.MissedStarts() > 1 {
@@ -185,9 +185,9 @@ func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
 	}
 	// Released events store the name of the skip's reason in Text.
 	switch e.Text {
-	case saltpeter.SkipNoLauncher.String():
+	case model.SkipNoLauncher.String():
 		c.Reason = "no Salt master was known"
-	case saltpeter.SkipMaintenance.String():
+	case model.SkipMaintenance.String():
 		c.Reason = "maintenance stopped the rollout before it; start it to continue"
 	default:
 		c.Reason = "no node could start it in time"

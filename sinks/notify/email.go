@@ -15,7 +15,7 @@ import (
 
 	"github.com/wneessen/go-mail"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Email is a Sender that uses SMTP. It sends a separate email to each recipient. Server, From and To are required.

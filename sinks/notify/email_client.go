@@ -12,7 +12,7 @@ import (
 
 	"github.com/wneessen/go-mail"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // maxReplyBytes limits how much is read from the mail server on one connection.

@@ -19,7 +19,7 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/sinks"
 )
@@ -143,7 +143,7 @@ func TestEmailReportsRejectedRecipient(t *testing.T) {
 		Server: address, From: "saltpeter@sp-1", To: []string{"gone@example.org", "ops@example.org"},
 		Log: slog.New(slog.NewTextHandler(&log, nil)),
 	}
-	err := e.Send(t.Context(), newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}))
+	err := e.Send(t.Context(), newTestComposer("").compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)}))
 	if err != nil || !strings.Contains(log.String(), "not delivered to gone@example.org") {
 		t.Errorf("err = %v, log = %q, want nil and the rejected recipient logged", err, &log)
 	}
@@ -164,7 +164,7 @@ func TestEmailFailsIfRetryReachesNoRecipient(t *testing.T) {
 	}
 	address, _ := startSMTPServer(t, backend)
 	e := &Email{Server: address, From: "a@b", To: []string{"gone@example.org", "slow@example.org"}}
-	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	if err := e.Send(t.Context(), m); err == nil {
 		t.Fatal("Send succeeded although a recipient was deferred")
 	}
@@ -195,7 +195,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 			RootCAs: roots, MinVersion: tls.VersionTLS12,
 		},
 	}
-	m := newTestComposer("disk full\n.\nQUIT\n").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer("disk full\n.\nQUIT\n").compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	backend.recipientErrs["slow@example.org"] = &smtp.SMTPError{Code: 451, Message: "later"}
 	if err := e.Send(t.Context(), m); err != nil {
 		t.Fatal(err)
@@ -306,7 +306,7 @@ func TestEmailHandlesRejectedContent(t *testing.T) {
 	}
 	c := &Channel{Name: "ops", Sender: e, Composer: newTestComposer("EICAR")}
 	mustDeliver := func(job string) {
-		r := alertEvent(uint64(len(job)), saltpeter.AlertFailed, false)
+		r := alertEvent(uint64(len(job)), model.AlertFailed, false)
 		r.Job = job
 		if err := c.Bring(t.Context(), []sinks.Record{r}, reporter); err != nil {
 			t.Fatal(err)
@@ -338,7 +338,7 @@ func newChannelWithFullMailbox(t *testing.T) (*Channel, *smtpBackend) {
 
 func mustSendAlert(t *testing.T, c *Channel, resolved bool) {
 	t.Helper()
-	m := c.Composer.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, resolved)})
+	m := c.Composer.compose([]sinks.Record{alertEvent(1, model.AlertFailed, resolved)})
 	if err := c.Sender.Send(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
@@ -469,7 +469,7 @@ func TestEmailStopsWhenContextIsDone(t *testing.T) {
 	}
 	defer ln.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	e := &Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}
 	sent := make(chan error, 1)
 	go func() { sent <- e.Send(ctx, m) }()

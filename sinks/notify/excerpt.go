@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // outputExcerpt returns the first and last lines of a target's output. It does not wait for output that can't be read
 // yet, because sending the notification is more urgent.
-func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
+func (c *Composer) outputExcerpt(t *model.Target) string {
 	outputSize := t.Stored
 
 	// Read a short output in one piece. Show all of it if the "[…]" marker would replace only one line.
@@ -44,7 +44,7 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 
 // readOutput returns up to size bytes of a machine's command output, beginning at offset start. Wherever output was
 // omitted, it inserts a line that says so.
-func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) string {
+func (c *Composer) readOutput(t *model.Target, start int64, size uint64) string {
 	b := make([]byte, size)
 	n, _ := c.Outputs.Output(t.Ref, start, b)
 	gaps, _ := c.Outputs.Gaps(t.Ref)
@@ -53,7 +53,7 @@ func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) str
 
 // insertGapPlaceholders inserts a line such as "[100 bytes left out]" at each gap in an excerpt of a command's output.
 // The start argument is the excerpt's byte offset in the whole output.
-func insertGapPlaceholders(text string, start int64, gaps []saltpeter.OutputGap) string {
+func insertGapPlaceholders(text string, start int64, gaps []model.OutputGap) string {
 	size := int64(len(text))
 
 	// Go backward, so that an insertion does not shift the offsets that are still to come.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/failure"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/failure"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 const (
@@ -22,14 +22,14 @@ const (
 
 // describeFailure fills in a notification about a failing job: the failed machines, and why the first one failed. If
 // detailed is true, it adds an excerpt of that machine's output, and the most frequent failure messages.
-func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
+func (c *Composer) describeFailure(change *Change, e *model.Event, detailed bool) {
 	succeeded, total := e.OK, e.Counted
 	change.Machines = total
 	change.Failed = total - succeeded
 	change.Command = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 
-	var failures []saltpeter.Target
+	var failures []model.Target
 	if e.Report != nil {
 		change.Failed = e.Report.Problem.Count
 		failures = c.reportedFailures(e.Job, &e.Report.Problem)
@@ -38,8 +38,8 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 	}
 
 	// Machines that were canceled before they started are only counted, unless no other machine failed.
-	wasCanceled := func(t saltpeter.Target) bool { return failure.WasCanceledBeforeStart(&t) }
-	isOtherFailure := func(t saltpeter.Target) bool { return !wasCanceled(t) }
+	wasCanceled := func(t model.Target) bool { return failure.WasCanceledBeforeStart(&t) }
+	isOtherFailure := func(t model.Target) bool { return !wasCanceled(t) }
 	if slices.ContainsFunc(failures, isOtherFailure) {
 		count := len(failures)
 		failures = slices.DeleteFunc(failures, wasCanceled)
@@ -73,12 +73,12 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 }
 
 // addUnnamedFailures extends the failures that a report names to count, with those of the event's run.
-func (c *Composer) addUnnamedFailures(named []saltpeter.Target, e *saltpeter.Event, count int) []saltpeter.Target {
+func (c *Composer) addUnnamedFailures(named []model.Target, e *model.Event, count int) []model.Target {
 	if e.Report == nil || len(named) >= count {
 		return named
 	}
-	others := slices.DeleteFunc(c.Runs.Wrong(e.Ref.Run, min(count, maxCauseReads+1)), func(t saltpeter.Target) bool {
-		isNamed := slices.ContainsFunc(named, func(n saltpeter.Target) bool { return n.Machine == t.Machine })
+	others := slices.DeleteFunc(c.Runs.Wrong(e.Ref.Run, min(count, maxCauseReads+1)), func(t model.Target) bool {
+		isNamed := slices.ContainsFunc(named, func(n model.Target) bool { return n.Machine == t.Machine })
 		return isNamed || failure.WasCanceledBeforeStart(&t)
 	})
 	return append(named, others...)
@@ -115,7 +115,7 @@ func (c *Change) failureTitle(isUpdate bool) string {
 
 // listCauses returns the most frequent failure messages of a run, one per line. Each line starts with the machine that
 // reported the message, or with the number of machines if there are several.
-func (c *Composer) listCauses(failures []saltpeter.Target) (lines []string) {
+func (c *Composer) listCauses(failures []model.Target) (lines []string) {
 	var tally failure.CauseCounter
 	usual := c.readUsualLines(failures[0].Ref.Run)
 	for i := range failures[:min(len(failures), maxCauseReads)] {
@@ -152,7 +152,7 @@ func (c *Composer) readUsualLines(run uint64) failure.UsualLines {
 }
 
 // readOutputTail returns the whole lines at the end of t's output, or "" if they can't be read immediately.
-func (c *Composer) readOutputTail(t *saltpeter.Target, maxBytes uint64) string {
+func (c *Composer) readOutputTail(t *model.Target, maxBytes uint64) string {
 	outputBytes := t.Stored
 	if outputBytes == 0 {
 		return ""
@@ -163,12 +163,12 @@ func (c *Composer) readOutputTail(t *saltpeter.Target, maxBytes uint64) string {
 }
 
 // failureReason returns a one-line description of how a target failed.
-func failureReason(t *saltpeter.Target) string {
+func failureReason(t *model.Target) string {
 	if t.EndReason.IsRebootFailure() {
 		return t.Machine + ": " + plain.SingleLine(t.Text, maxLineBytes)
 	}
 	text := t.Machine + ": " + t.State.String()
-	if t.State == saltpeter.Failed {
+	if t.State == model.Failed {
 		text = fmt.Sprintf("%s: ended with code %d", t.Machine, t.Code)
 	}
 	if t.Text != "" {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -37,7 +37,7 @@ type Heartbeats struct {
 
 	// Failing holds the error of each job whose heartbeat URL is failing. The caller initializes it with the errors
 	// that the previous leader reported.
-	Failing saltpeter.JobProblems
+	Failing model.JobProblems
 
 	pending map[string]*pendingHeartbeat // by job name
 	lastURL map[string]string            // the URL last requested, by job name
@@ -54,11 +54,11 @@ type pendingHeartbeat struct {
 
 // Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects each success. Before fsm.Rules6, that
 // is the end of a successful run, or a machine's result that arrives late and may turn the run into a success.
-func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
+func (h *Heartbeats) Wants(e *model.Event) bool {
 	// Events from older versions have no Success field, so the run's state decides.
-	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
-	succeeded := e.Type == saltpeter.EventJobSucceeded || (e.Type == saltpeter.EventRunFinished && ok)
-	isLateResult := e.Type == saltpeter.EventMachineResult && e.Again // it replaces an assumed result
+	ok := e.Success == "yes" || (e.Success == "" && e.State == model.RunOK.String())
+	succeeded := e.Type == model.EventJobSucceeded || (e.Type == model.EventRunFinished && ok)
+	isLateResult := e.Type == model.EventMachineResult && e.Again // it replaces an assumed result
 	return (succeeded || isLateResult) && h.Address(e.Job) != ""
 }
 
@@ -73,7 +73,7 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 	for i := range events {
 		e := &events[i].Event
 		// Wants lets only successful runs and late results through. After a late result, check the run again.
-		if e.Type != saltpeter.EventMachineResult || h.OK(e.Run) {
+		if e.Type != model.EventMachineResult || h.OK(e.Run) {
 			beat := &pendingHeartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
 			if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
 				beat.pendingSince = previous.pendingSince

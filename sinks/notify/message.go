@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/channels.md).
@@ -29,10 +29,10 @@ type Message struct {
 // Change is one item of a Message. It describes an alert that was raised or resolved, the output of a run, or a planned
 // start that was dropped.
 type Change struct {
-	ID    string              `json:"id"` // stays the same if the change is sent again
-	Time  string              `json:"time"`
-	Since string              `json:"since,omitempty"` // when the alert began
-	Kind  saltpeter.AlertKind `json:"kind"`
+	ID    string          `json:"id"` // stays the same if the change is sent again
+	Time  string          `json:"time"`
+	Since string          `json:"since,omitempty"` // when the alert began
+	Kind  model.AlertKind `json:"kind"`
 	// Over is true if the alert was resolved, and false for all other changes.
 	Over     bool     `json:"over"`
 	Title    string   `json:"title"`
@@ -67,7 +67,7 @@ type Change struct {
 	// Suspended is true if the alert has ended although the job still fails on machines under maintenance.
 	Suspended bool `json:"suspended,omitempty"`
 
-	report *saltpeter.ProblemReport // nil unless the change is about a job's alert
+	report *model.ProblemReport // nil unless the change is about a job's alert
 	// endedAtOnce is the time of an alert that has ended in the report that began it, or else zero.
 	endedAtOnce time.Time
 	runOutput   *runOutput // the data from which Output was rendered; set only if Kind is kindOutput

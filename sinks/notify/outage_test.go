@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -22,7 +22,7 @@ const maxOutageHeapBytes = 40 << 20
 // events on demand, so it uses no memory.
 type failureFeed struct {
 	start  time.Time
-	cursor saltpeter.FeedReader
+	cursor model.FeedReader
 }
 
 // The number of events that exist at the start, and the number added during the hour.
@@ -38,7 +38,7 @@ func (f *failureFeed) nextSeq() uint64 {
 func (f *failureFeed) Records(from uint64, yield func(sinks.Record) bool) error {
 	stored := []byte(strings.Repeat("as long as one is", 15))
 	for seq, next := from, f.nextSeq(); seq < next; seq++ {
-		e := alertEvent(seq, saltpeter.AlertFailed, false)
+		e := alertEvent(seq, model.AlertFailed, false)
 		e.Job = fmt.Sprint("job-", seq)
 		e.Run = fmt.Sprint("job-", seq, "_1795399500")
 		e.Ref.Run = seq
@@ -56,9 +56,9 @@ func (f *failureFeed) Moved() <-chan struct{} {
 	return moved
 }
 
-func (f *failureFeed) Mark(string) saltpeter.FeedReader                     { return f.cursor }
-func (f *failureFeed) Begin() uint64                                        { return 1 }
-func (f *failureFeed) Move(_ context.Context, r saltpeter.FeedReader) error { f.cursor = r; return nil }
+func (f *failureFeed) Mark(string) model.FeedReader                     { return f.cursor }
+func (f *failureFeed) Begin() uint64                                    { return 1 }
+func (f *failureFeed) Move(_ context.Context, r model.FeedReader) error { f.cursor = r; return nil }
 
 // outageSender is a Sender that fails until a given time. It measures the heap while it holds a message.
 type outageSender struct {
@@ -96,7 +96,7 @@ func heapInUse() uint64 {
 func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := heapInUse()
-		feed := &failureFeed{start: time.Now(), cursor: saltpeter.FeedReader{Name: "notify:ops", Next: 1}}
+		feed := &failureFeed{start: time.Now(), cursor: model.FeedReader{Name: "notify:ops", Next: 1}}
 		sender := &outageSender{until: time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()

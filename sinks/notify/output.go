@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -82,7 +82,7 @@ func groupEventsByRun(events []sinks.Record) (runs [][]sinks.Record) {
 }
 
 // isOutputPending reports whether this node has yet to fetch a target's output from other nodes.
-func (c *Composer) isOutputPending(ref saltpeter.TargetRef) bool {
+func (c *Composer) isOutputPending(ref model.TargetRef) bool {
 	// Try to read the first byte.
 	_, err := c.Outputs.Output(ref, 0, make([]byte, 1))
 	return errors.Is(err, sinks.ErrOutputPending)
@@ -109,7 +109,7 @@ func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now
 // The events in one message share a size budget. remainingEvents is the number of events that still need a share,
 // including e.
 func (c *Composer) fillChangeWithOutput(
-	change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int,
+	change *Change, e *model.Event, budget *outputBudget, remainingEvents int,
 ) bool {
 	maxBytes := fairShareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
@@ -145,7 +145,7 @@ func (c *Composer) fillChangeWithOutput(
 
 // collectOutput reads the command output for event e, and groups the machines that printed the same text. It keeps only
 // as many different outputs as could be shown in maxBytes.
-func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
+func (c *Composer) collectOutput(e *model.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
 		composer:       c,
 		budget:         budget,
@@ -160,13 +160,13 @@ func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBy
 	coversFailures := e.Counted > 0
 	isLateEvent := e.Again
 	found := 0
-	var succeeded []saltpeter.Target // added last, so that failures get the room first
-	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
+	var succeeded []model.Target // added last, so that failures get the room first
+	c.Targets(e.Run, e.Ref.Target, func(t model.Target) bool {
 		hasOutput := t.Stored+t.LeftOut > 0 // bytes stored, and bytes omitted because of the job's output limit
 		isLateResult := t.Replaced
 		switch {
 		case !hasOutput || isLateResult != isLateEvent:
-		case t.State == saltpeter.OK:
+		case t.State == model.OK:
 			found++
 			succeeded = append(succeeded, t)
 		case coversFailures && t.State.Final() && !t.Presumed:
@@ -208,7 +208,7 @@ type outputCollector struct {
 
 // addTarget reads one machine's output and adds it to a group. If the output is over budget, deleted or unreadable,
 // addTarget only increments the counter for that case.
-func (c *outputCollector) addTarget(t *saltpeter.Target) {
+func (c *outputCollector) addTarget(t *model.Target) {
 	hasRoom := c.maxBytes >= minOutputBytes
 	if !c.budget.allowsReading() || !hasRoom {
 		c.output.omitted++
@@ -266,7 +266,7 @@ func (c *outputCollector) addToGroup(machine, outcome, printed string, isComplet
 }
 
 // readOutputEnds returns a target's output, or only its two ends if it has more than size bytes.
-func (c *Composer) readOutputEnds(t *saltpeter.Target, size uint64) (string, error) {
+func (c *Composer) readOutputEnds(t *model.Target, size uint64) (string, error) {
 	if size == t.Stored {
 		return c.readOutputPart(t, 0, size)
 	}
@@ -277,7 +277,7 @@ func (c *Composer) readOutputEnds(t *saltpeter.Target, size uint64) (string, err
 
 // readOutputPart returns size bytes of a target's output. It inserts a marker line at each gap in the stored output.
 // The error is sinks.ErrOutputGone if the output was deleted.
-func (c *Composer) readOutputPart(t *saltpeter.Target, offset int64, size uint64) (string, error) {
+func (c *Composer) readOutputPart(t *model.Target, offset int64, size uint64) (string, error) {
 	b := make([]byte, size)
 	n, err := c.Outputs.Output(t.Ref, offset, b)
 	if n < len(b) {

@@ -15,17 +15,17 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
 // fakeRun implements sinks.OutputStore for a run on the machines m0, m1 and so on.
 type fakeRun struct {
-	targets   []saltpeter.Target
+	targets   []model.Target
 	outputs   []string
-	gaps      []saltpeter.OutputGap
+	gaps      []model.OutputGap
 	readErr   func() error // called for each read, if it is set
 	bytesRead int
 }
@@ -34,14 +34,14 @@ type fakeRun struct {
 func newFakeRun(outputs ...string) (*fakeRun, *Composer) {
 	r := &fakeRun{outputs: outputs}
 	for i, output := range outputs {
-		r.targets = append(r.targets, saltpeter.Target{
-			Ref: saltpeter.TargetRef{Target: uint32(i)}, Machine: fmt.Sprint("m", i), State: saltpeter.OK,
+		r.targets = append(r.targets, model.Target{
+			Ref: model.TargetRef{Target: uint32(i)}, Machine: fmt.Sprint("m", i), State: model.OK,
 			Stored: uint64(len(output)),
 		})
 	}
 	c := newTestComposer("")
 	c.Outputs = r
-	c.Targets = func(_ string, first uint32, yield func(saltpeter.Target) bool) {
+	c.Targets = func(_ string, first uint32, yield func(model.Target) bool) {
 		for i := int(first); i < len(r.targets); i++ {
 			if !yield(r.targets[i]) {
 				return
@@ -51,7 +51,7 @@ func newFakeRun(outputs ...string) (*fakeRun, *Composer) {
 	return r, c
 }
 
-func (r *fakeRun) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (r *fakeRun) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
 	if r.readErr != nil {
 		if err := r.readErr(); err != nil {
 			return 0, err
@@ -61,13 +61,13 @@ func (r *fakeRun) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, err
 	return strings.NewReader(r.outputs[ref.Target]).ReadAt(p, off)
 }
 
-func (r *fakeRun) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return r.gaps, nil }
+func (r *fakeRun) Gaps(model.TargetRef) ([]model.OutputGap, error) { return r.gaps, nil }
 
 // outputEvent returns the output event of a run of the job that alertEvent uses.
 func outputEvent(seq uint64, machines int) sinks.Record {
-	return sinks.Record{Stored: fmt.Append(nil, seq), Event: saltpeter.Event{
-		Seq: seq, Millis: time.Now().UnixMilli(), Type: saltpeter.EventOutput, Job: "back up", Group: "db",
-		Run: fmt.Sprint("backup_", seq), Ref: saltpeter.TargetRef{Run: 6}, OK: machines, Channels: []string{"ops"},
+	return sinks.Record{Stored: fmt.Append(nil, seq), Event: model.Event{
+		Seq: seq, Millis: time.Now().UnixMilli(), Type: model.EventOutput, Job: "back up", Group: "db",
+		Run: fmt.Sprint("backup_", seq), Ref: model.TargetRef{Run: 6}, OK: machines, Channels: []string{"ops"},
 	}}
 }
 
@@ -111,7 +111,7 @@ func TestOutputMessageGroupsEqualOutputs(t *testing.T) {
 
 func testOutputMessageGroupsEqualOutputs(t *testing.T) {
 	r, c := newFakeRun("bob\n", "USER\tGB\n\n  alice\t12\n", "failed\n", "", "USER\tGB\n\n  alice\t12\n")
-	r.targets[2].State = saltpeter.Failed
+	r.targets[2].State = model.Failed
 	c.Description = func(string) string { return "Ask the owners." }
 	event := outputEvent(1, 3)
 	m := c.compose([]sinks.Record{event})
@@ -133,9 +133,9 @@ func TestOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 
 func testOutputOfFailedMachinesComesFirstAndIsMarked(t *testing.T) {
 	r, c := newFakeRun("same\n", "same\n", "same\n", "partial\n", "slow\n")
-	r.targets[2].State, r.targets[2].Code = saltpeter.Failed, 4
-	r.targets[3].State, r.targets[3].Presumed = saltpeter.Lost, true
-	r.targets[4].State = saltpeter.TimedOut
+	r.targets[2].State, r.targets[2].Code = model.Failed, 4
+	r.targets[3].State, r.targets[3].Presumed = model.Lost, true
+	r.targets[4].State = model.TimedOut
 	event := outputEvent(1, 2)
 	event.Counted = 4
 
@@ -153,7 +153,7 @@ func TestOutputOfFailedMachineIsNotCrowdedOut(t *testing.T) {
 
 func testOutputOfFailedMachineIsNotCrowdedOut(t *testing.T) {
 	r, c := newFakeRun(append(distinctOutputs(1000, 1000), "degraded\n")...)
-	r.targets[1000].State, r.targets[1000].Code = saltpeter.Failed, 1
+	r.targets[1000].State, r.targets[1000].Code = model.Failed, 1
 	event := outputEvent(1, 1000)
 	event.Counted = 1001
 
@@ -198,11 +198,11 @@ func testOutputsThatLookEqualAppearOnce(t *testing.T) {
 
 func TestOutputChangeLeavesAlertsOfItsJobUnaffected(t *testing.T) {
 	_, c := newFakeRun("report\n")
-	m := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertMissed, false), outputEvent(2, 1)})
+	m := c.compose([]sinks.Record{alertEvent(1, model.AlertMissed, false), outputEvent(2, 1)})
 	if m.State != "problem" || m.Title != "1 job was not started (back up), Output of back up" {
 		t.Errorf("after a problem: state %q and title %q, want both changes", m.State, m.Title)
 	}
-	m = c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, true), outputEvent(2, 1)})
+	m = c.compose([]sinks.Record{alertEvent(1, model.AlertFailed, true), outputEvent(2, 1)})
 	if m.State != "ok" {
 		t.Errorf("after a recovery: state = %q, want ok", m.State)
 	}
@@ -321,11 +321,11 @@ func testOutputMessageExplainsMissingOutput(t *testing.T) {
 		want    string
 	}{
 		"run deleted":          {func(r *fakeRun) { r.targets = nil }, deleted},
-		"restored unfinished":  {func(r *fakeRun) { r.targets[0].State = saltpeter.Lost }, deleted},
+		"restored unfinished":  {func(r *fakeRun) { r.targets[0].State = model.Lost }, deleted},
 		"deleted during reads": {func(r *fakeRun) { r.outputs[0] = "" }, deleted},
 		"output deleted": {func(r *fakeRun) {
 			r.targets[0].Stored, r.targets[0].LeftOut = 0, 7
-			r.gaps = []saltpeter.OutputGap{{Bytes: 7, Dropped: true}}
+			r.gaps = []model.OutputGap{{Bytes: 7, Dropped: true}}
 		}, deleted},
 		"disk error": {
 			func(r *fakeRun) { r.readErr = func() error { return io.ErrNoProgress } },
@@ -333,7 +333,7 @@ func testOutputMessageExplainsMissingOutput(t *testing.T) {
 		},
 		"output_limit": {func(r *fakeRun) {
 			r.targets[0].LeftOut = 9
-			r.gaps = []saltpeter.OutputGap{{Offset: 2, Bytes: 9}}
+			r.gaps = []model.OutputGap{{Offset: 2, Bytes: 9}}
 		}, "m0:\n  re\n  [9 bytes left out]\n  port"},
 	} {
 		r, c := newFakeRun("report\n")

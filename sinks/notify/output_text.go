@@ -5,9 +5,9 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file renders the output of a run within a size limit. Machines that printed the same text form a group, and each
@@ -157,11 +157,11 @@ func joinMachines(machines []string, maxBytes int) string {
 func machineLabel(machine string) string { return plain.SingleLine(machine, maxMachineNameBytes) }
 
 // outcomeLabel returns the text that follows the name of a machine that did not succeed, or "" if it did.
-func outcomeLabel(t *saltpeter.Target) string {
+func outcomeLabel(t *model.Target) string {
 	switch t.State {
-	case saltpeter.OK:
+	case model.OK:
 		return ""
-	case saltpeter.Failed:
+	case model.Failed:
 		return fmt.Sprintf(" (failed with code %d)", t.Code)
 	default:
 		return " (" + t.State.String() + ")"

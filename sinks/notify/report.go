@@ -6,22 +6,22 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
-// An event about a job's alert carries a saltpeter.ProblemReport: what is wrong now, and what has ended since the last
+// An event about a job's alert carries a model.ProblemReport: what is wrong now, and what has ended since the last
 // report. This file puts that into words.
 
 // describeReport adds what a report says beyond the problem itself to the change.
-func (c *Change) describeReport(e *saltpeter.Event) {
+func (c *Change) describeReport(e *model.Event) {
 	report := e.Report
 	c.report = report
 	if c.Over && e.Millis == e.Since {
 		c.endedAtOnce = time.UnixMilli(e.Millis)
 	}
-	isSuspension := func(m saltpeter.ProblemMachine) bool { return m.End == saltpeter.ProblemSuspended }
+	isSuspension := func(m model.ProblemMachine) bool { return m.End == model.ProblemSuspended }
 	maySuspend := slices.ContainsFunc(report.Ended, isSuspension) || report.EndedCount > len(report.Ended)
 	c.Suspended = c.Over && report.Suspended.Count > 0 && maySuspend
 	c.Update = report.Update
@@ -75,20 +75,20 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 
 // problemEndTexts holds the sentence that introduces the machines on which a problem has ended, for each reason.
 var problemEndTexts = []struct {
-	end  saltpeter.ProblemEnd
+	end  model.ProblemEnd
 	text string
 }{
-	{saltpeter.ProblemFixed, "Ok again on"},
-	{saltpeter.ProblemTolerated, "Not ok, but tolerated by the last run:"},
-	{saltpeter.ProblemNotTargeted, "No longer among the job's targets:"},
-	{saltpeter.ProblemInMaintenance, "Left out for maintenance:"},
-	{saltpeter.ProblemSuspended, "Not repaired, but suspended for maintenance:"},
+	{model.ProblemFixed, "Ok again on"},
+	{model.ProblemTolerated, "Not ok, but tolerated by the last run:"},
+	{model.ProblemNotTargeted, "No longer among the job's targets:"},
+	{model.ProblemInMaintenance, "Left out for maintenance:"},
+	{model.ProblemSuspended, "Not repaired, but suspended for maintenance:"},
 }
 
 // describeEndedProblems returns lines that say on which machines the job no longer fails, and why. isRecovery omits the
 // successes if there are no other reasons, because the title has said it all.
-func describeEndedProblems(report *saltpeter.ProblemReport, isRecovery bool) (lines []string) {
-	isOtherReason := func(m saltpeter.ProblemMachine) bool { return m.End != saltpeter.ProblemFixed }
+func describeEndedProblems(report *model.ProblemReport, isRecovery bool) (lines []string) {
+	isOtherReason := func(m model.ProblemMachine) bool { return m.End != model.ProblemFixed }
 	if isRecovery && !slices.ContainsFunc(report.Ended, isOtherReason) {
 		return nil
 	}
@@ -111,10 +111,10 @@ func describeEndedProblems(report *saltpeter.ProblemReport, isRecovery bool) (li
 
 // reportedFailures returns the targets of the machines that a report names, in its order. A target whose run has left
 // the history has only the machine's name, state and exit code.
-func (c *Composer) reportedFailures(job string, problem *saltpeter.JobProblem) []saltpeter.Target {
-	targets := make([]saltpeter.Target, len(problem.Machines))
+func (c *Composer) reportedFailures(job string, problem *model.JobProblem) []model.Target {
+	targets := make([]model.Target, len(problem.Machines))
 	for i, machine := range problem.Machines {
-		targets[i] = saltpeter.Target{Machine: machine.Name, State: machine.State, Code: machine.Code}
+		targets[i] = model.Target{Machine: machine.Name, State: machine.State, Code: machine.Code}
 		if c.Target == nil {
 			continue
 		}
@@ -126,7 +126,7 @@ func (c *Composer) reportedFailures(job string, problem *saltpeter.JobProblem) [
 }
 
 // describeNewFailures returns a line that names the new failures, or "" if all or none of the failures are new.
-func describeNewFailures(problem *saltpeter.JobProblem) string {
+func describeNewFailures(problem *model.JobProblem) string {
 	if problem.New == 0 || problem.New == problem.Count || problem.Canceled > 0 {
 		return ""
 	}
@@ -134,7 +134,7 @@ func describeNewFailures(problem *saltpeter.JobProblem) string {
 }
 
 // joinMachineNames returns a list such as "a, b and 3 more". count is the number of all machines.
-func joinMachineNames(machines []saltpeter.ProblemMachine, count int) string {
+func joinMachineNames(machines []model.ProblemMachine, count int) string {
 	var names []string
 	for _, machine := range machines {
 		names = append(names, machine.Name)
@@ -143,7 +143,7 @@ func joinMachineNames(machines []saltpeter.ProblemMachine, count int) string {
 }
 
 // onMachines returns a phrase such as " on db1, db2", or "" if the problem concerns the job as a whole.
-func onMachines(problem *saltpeter.JobProblem) string {
+func onMachines(problem *model.JobProblem) string {
 	if problem.Count == 0 {
 		return ""
 	}
@@ -151,13 +151,13 @@ func onMachines(problem *saltpeter.JobProblem) string {
 }
 
 // describeOtherProblem returns words that follow the job's name, such as "fails on db1".
-func describeOtherProblem(problem *saltpeter.JobProblem) string {
+func describeOtherProblem(problem *model.JobProblem) string {
 	switch {
 	case problem.Blocked:
 		return "has been blocked by " + problem.Run + onMachines(problem)
-	case problem.Kind == saltpeter.AlertMissed:
+	case problem.Kind == model.AlertMissed:
 		return "has missed a start"
-	case problem.Kind == saltpeter.AlertLate:
+	case problem.Kind == model.AlertLate:
 		return "did not finish " + problem.Run + " in time"
 	default:
 		return "fails" + onMachines(problem)
@@ -165,10 +165,10 @@ func describeOtherProblem(problem *saltpeter.JobProblem) string {
 }
 
 // describeBlock describes a run that hangs, or that blocks starts because its machine is lost.
-func (c *Composer) describeBlock(change *Change, e *saltpeter.Event) {
+func (c *Composer) describeBlock(change *Change, e *model.Event) {
 	problem := &e.Report.Problem
 	targets := c.reportedFailures(e.Job, problem)
-	mayBeRunning := func(t saltpeter.Target) bool { return !t.State.Final() || t.State == saltpeter.Lost }
+	mayBeRunning := func(t model.Target) bool { return !t.State.Final() || t.State == model.Lost }
 	change.Command = plain.SpctlCommand("why", e.Job)
 	if problem.Count > 0 && problem.Count == len(targets) && !slices.ContainsFunc(targets, mayBeRunning) {
 		change.Title = fmt.Sprintf("%s was blocked by %s%s", e.Job, e.Run, onMachines(problem))
@@ -177,7 +177,7 @@ func (c *Composer) describeBlock(change *Change, e *saltpeter.Event) {
 	}
 
 	state := "is still running"
-	if problem.Count > 0 && problem.Machines[0].State == saltpeter.Lost {
+	if problem.Count > 0 && problem.Machines[0].State == model.Lost {
 		state = "is lost and may still be running"
 	}
 	verb, reason := "hangs", "It has no timeout, and has lasted over a day."
@@ -192,12 +192,12 @@ func (c *Composer) describeBlock(change *Change, e *saltpeter.Event) {
 
 // describeUnfinishedRun returns a line about the rest of the run that an alert names, or "" if the run has ended. A
 // failure names the machines that haven't finished, and any other alert the failures so far.
-func (c *Composer) describeUnfinishedRun(e *saltpeter.Event) string {
+func (c *Composer) describeUnfinishedRun(e *model.Event) string {
 	if e.Run == "" || c.Targets == nil {
 		return ""
 	}
 	var failed, unfinished []string
-	c.Targets(e.Run, 0, func(t saltpeter.Target) bool {
+	c.Targets(e.Run, 0, func(t model.Target) bool {
 		if !t.State.Final() {
 			unfinished = append(unfinished, t.Machine)
 		} else if t.State.IsUnsuccessful() {
@@ -208,7 +208,7 @@ func (c *Composer) describeUnfinishedRun(e *saltpeter.Event) string {
 	switch {
 	case len(unfinished) == 0 || len(failed) == 0:
 		return ""
-	case e.State == string(saltpeter.AlertFailed):
+	case e.State == string(model.AlertFailed):
 		return "The run has not finished on " + units.JoinNames(unfinished, len(unfinished), maxNamedMachines)
 	default:
 		return "So far, the run has failed on " + units.JoinNames(failed, len(failed), maxNamedMachines)

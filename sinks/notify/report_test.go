@@ -5,71 +5,71 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
 func TestReportIsPutIntoWords(t *testing.T) {
-	failedOn := func(names ...string) saltpeter.JobProblem {
-		problem := saltpeter.JobProblem{Kind: saltpeter.AlertFailed, Count: len(names)}
+	failedOn := func(names ...string) model.JobProblem {
+		problem := model.JobProblem{Kind: model.AlertFailed, Count: len(names)}
 		for _, name := range names {
-			machine := saltpeter.ProblemMachine{Name: name, State: saltpeter.Failed, Code: 3}
+			machine := model.ProblemMachine{Name: name, State: model.Failed, Code: 3}
 			problem.Machines = append(problem.Machines, machine)
 		}
 		return problem
 	}
 	oneIsNew := failedOn("db2", "db1")
 	oneIsNew.New = 1
-	lost := saltpeter.JobProblem{
-		Kind: saltpeter.AlertMissed, Blocked: true, Count: 1, DueMillis: 1000,
-		Machines: []saltpeter.ProblemMachine{{Name: "db1", State: saltpeter.Lost}},
+	lost := model.JobProblem{
+		Kind: model.AlertMissed, Blocked: true, Count: 1, DueMillis: 1000,
+		Machines: []model.ProblemMachine{{Name: "db1", State: model.Lost}},
 	}
-	fixed := []saltpeter.ProblemMachine{{Name: "db2", End: saltpeter.ProblemFixed}}
-	retired := []saltpeter.ProblemMachine{{Name: "db2", End: saltpeter.ProblemNotTargeted}}
+	fixed := []model.ProblemMachine{{Name: "db2", End: model.ProblemFixed}}
+	retired := []model.ProblemMachine{{Name: "db2", End: model.ProblemNotTargeted}}
 
 	for name, test := range map[string]struct {
-		report              saltpeter.ProblemReport
+		report              model.ProblemReport
 		over                bool
 		wantTitle, wantLine string
 	}{
 		"a further machine": {
-			report:    saltpeter.ProblemReport{Problem: oneIsNew},
+			report:    model.ProblemReport{Problem: oneIsNew},
 			wantTitle: "backup failed on 2 machines: db2, db1", wantLine: "New on db2",
 		},
 		"a partial recovery": {
-			report:    saltpeter.ProblemReport{Problem: failedOn("db1"), Update: true, Ended: fixed, EndedCount: 1},
+			report:    model.ProblemReport{Problem: failedOn("db1"), Update: true, Ended: fixed, EndedCount: 1},
 			wantTitle: "backup still fails on db1", wantLine: "Ok again on db2",
 		},
 		"a recovery without a success": {
-			report: saltpeter.ProblemReport{Ended: retired, EndedCount: 1}, over: true,
+			report: model.ProblemReport{Ended: retired, EndedCount: 1}, over: true,
 			wantTitle: "backup is ok again, after 1h", wantLine: "No longer among the job's targets: db2",
 		},
 		"a summary": {
-			report:    saltpeter.ProblemReport{Problem: failedOn("db1"), Unsteady: true},
+			report:    model.ProblemReport{Problem: failedOn("db1"), Unsteady: true},
 			wantTitle: "backup is unsteady: it failed on db1", wantLine: "Only summaries follow",
 		},
 		"a summary without a problem": {
-			report:    saltpeter.ProblemReport{Update: true, Unsteady: true},
+			report:    model.ProblemReport{Update: true, Unsteady: true},
 			wantTitle: "backup is unsteady, and ok at the moment", wantLine: "Only summaries follow",
 		},
 		"a reminder": {
-			report:    saltpeter.ProblemReport{Problem: failedOn("db1"), Reminder: true},
+			report:    model.ProblemReport{Problem: failedOn("db1"), Reminder: true},
 			wantTitle: "Open for 1h: backup failed on db1", wantLine: "db1: ended with code 3",
 		},
 		"a lost machine that blocks": {
-			report:    saltpeter.ProblemReport{Problem: lost},
+			report:    model.ProblemReport{Problem: lost},
 			wantTitle: "backup is blocked: backup_1 is lost and may still be running on db1",
 			wantLine:  "To release the job: spctl kill backup_1",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := saltpeter.Event{
-				Type: saltpeter.EventAlertRaised, Job: "backup", Run: "backup_1",
+			e := model.Event{
+				Type: model.EventAlertRaised, Job: "backup", Run: "backup_1",
 				State: string(test.report.Problem.Kind), Since: 1, Millis: 1 + time.Hour.Milliseconds(),
 				Report: &test.report,
 			}
 			if test.over {
-				e.Type = saltpeter.EventAlertEnded
+				e.Type = model.EventAlertEnded
 			}
 
 			m := newTestComposer("").compose([]sinks.Record{{Event: e}})
@@ -82,8 +82,8 @@ func TestReportIsPutIntoWords(t *testing.T) {
 }
 
 func TestAlertmanagerKeepsLabelsWhenJobChangesGroup(t *testing.T) {
-	report := saltpeter.ProblemReport{AlertGroup: "old", Problem: saltpeter.JobProblem{Known: true}}
-	e := saltpeter.Event{Type: saltpeter.EventAlertRaised, Job: "backup", Group: "new", Report: &report}
+	report := model.ProblemReport{AlertGroup: "old", Problem: model.JobProblem{Known: true}}
+	e := model.Event{Type: model.EventAlertRaised, Job: "backup", Group: "new", Report: &report}
 	change := newTestComposer("").changeFromEvent(&sinks.Record{Event: e}, false)
 
 	alert := toAlertmanagerAlert("prod", &change, alertVariant{}, time.Now())

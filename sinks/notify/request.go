@@ -16,8 +16,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // This file sends the HTTP requests of webhooks, Alertmanager and heartbeats, and turns the responses into errors.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // summaryTitle returns one title for several changes, such as "2 jobs failed, 1 ok again". It considers only the latest
@@ -22,7 +22,7 @@ func summaryTitle(changes []Change) string {
 	var clusterTitles []string // titles of the alerts that belong to no job
 	resolved, suspended, removed := 0, 0, 0
 	jobsWithOutput := make(map[string]bool)
-	jobs := make(map[saltpeter.AlertKind][]string)
+	jobs := make(map[model.AlertKind][]string)
 	for i := range changes {
 		c := &changes[i]
 		switch {
@@ -80,12 +80,12 @@ func summaryTitle(changes []Change) string {
 // countFormats holds the phrases with which a summary title counts each kind of change. They appear in the title in
 // this order.
 var countFormats = []struct {
-	kind             saltpeter.AlertKind
+	kind             model.AlertKind
 	singular, plural string
 }{
-	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
-	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
-	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
+	{model.AlertFailed, "1 job failed", "%d jobs failed"},
+	{model.AlertMissed, "1 job was not started", "%d jobs were not started"},
+	{model.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
 	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -36,7 +36,7 @@ func TestWebhookEscapesOutputInJSON(t *testing.T) {
 	}))
 	defer server.Close()
 	injection := `"}, {"text": "$link \` + "\u2028'"
-	m := newTestComposer(injection).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer(injection).compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	w := newTestWebhook(server.URL)
 	if err := w.Send(t.Context(), m); err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestWebhookErrorResponses(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	m := newTestComposer("x").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	m := newTestComposer("x").compose([]sinks.Record{alertEvent(1, model.AlertFailed, false)})
 	for path, want := range map[string]string{
 		"/moved":  "redirects are not followed",
 		"/busy":   "returned HTTP 429: slow down",
@@ -140,7 +140,7 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		defer cancel()
 		channel := &Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}
 		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }}
-		err := channel.Bring(ctx, []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, reporter)
+		err := channel.Bring(ctx, []sinks.Record{alertEvent(1, model.AlertFailed, false)}, reporter)
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 ||
 			problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("err = %v, %d problems: %.3q, want DeadlineExceeded and 8 to 20 timeouts",

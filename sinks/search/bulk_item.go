@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -14,7 +14,7 @@ import (
 type bulkItem struct {
 	index            string
 	id               string
-	event            *saltpeter.Event
+	event            *model.Event
 	doc              *eventDocument
 	encoded          []byte // action line and document line for the _bulk API
 	legacyFieldsOnly bool   // doc has only the fields that the Python Saltpeter wrote

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // maxOutputBytes limits the command output in one document. It stays well below the 100 MB that a server accepts in one
@@ -27,21 +27,21 @@ type eventDocument struct {
 	Type    string `json:"msg_type"`
 
 	State    string   `json:"state,omitempty"`    // state of the target or run
-	Cause    string   `json:"cause,omitempty"`    // what started the run, as in saltpeter.Run
+	Cause    string   `json:"cause,omitempty"`    // what started the run, as in model.Run
 	Duration *float64 `json:"duration,omitempty"` // seconds that the command or run took
 }
 
 // documentTypes maps each type of event to the msg_type field of its document, as the Python Saltpeter wrote it. Events
 // of other types produce no document.
-var documentTypes = map[saltpeter.EventType]string{
-	saltpeter.EventRunClaimed:         "start",
-	saltpeter.EventLauncherError:      "test_ping_failed",
-	saltpeter.EventMachineMaintenance: "maintenance",
-	saltpeter.EventNoTargets:          "no_machines",
-	saltpeter.EventMachineStarted:     "machine_start",
-	saltpeter.EventMachineResult:      "machine_result",
-	saltpeter.EventRunFinished:        "end",
-	saltpeter.EventOverlap:            "overlap",
+var documentTypes = map[model.EventType]string{
+	model.EventRunClaimed:         "start",
+	model.EventLauncherError:      "test_ping_failed",
+	model.EventMachineMaintenance: "maintenance",
+	model.EventNoTargets:          "no_machines",
+	model.EventMachineStarted:     "machine_start",
+	model.EventMachineResult:      "machine_result",
+	model.EventRunFinished:        "end",
+	model.EventOverlap:            "overlap",
 }
 
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
@@ -50,12 +50,12 @@ type RunHistory interface {
 	// Took returns what triggered the event's run, such as the schedule, and how long the run took. If the event is one
 	// machine's result, the duration is that of the command on that machine. A negative duration means that it is
 	// unknown.
-	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
+	Took(e *model.Event) (cause string, elapsed time.Duration)
 }
 
 // newEventDocument builds the search document for an event. It can fail with sinks.ErrOutputPending or the context's
 // error.
-func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eventDocument, error) {
+func (w *Writer) newEventDocument(ctx context.Context, e *model.Event) (*eventDocument, error) {
 	doc := &eventDocument{
 		Job:     e.Job,
 		Group:   e.Group,
@@ -73,15 +73,15 @@ func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eve
 	}
 
 	switch e.Type {
-	case saltpeter.EventLauncherError:
+	case model.EventLauncherError:
 		doc.Output = e.Text
-	case saltpeter.EventRunFinished:
+	case model.EventRunFinished:
 		succeeded, total := e.OK, e.Counted
 		doc.Output = fmt.Sprintf("Completed: %d/%d targets successful", succeeded, total)
-		if e.State != saltpeter.RunOK.String() {
+		if e.State != model.RunOK.String() {
 			doc.Code = 1
 		}
-	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
+	case model.EventMachineResult, model.EventMachineMaintenance:
 		doc.Code = e.Code
 		var out limitedOutputBuffer
 		if err := w.renderer.WriteResultBody(ctx, &out, e); err != nil && !errors.Is(err, errDocumentFull) {

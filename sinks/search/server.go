@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // requestTimeout limits one request. A busy server may need a long time for a large request.

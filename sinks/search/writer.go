@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -49,7 +49,7 @@ type Writer struct {
 }
 
 // Wants implements sinks.Destination. It reports whether an event produces a document.
-func (w *Writer) Wants(e *saltpeter.Event) bool { return documentTypes[e.Type] != "" && e.Job != "" }
+func (w *Writer) Wants(e *model.Event) bool { return documentTypes[e.Type] != "" && e.Job != "" }
 
 // Bring implements sinks.Destination. It sends the events' documents in bulk requests.
 func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {

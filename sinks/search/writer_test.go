@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -90,15 +90,15 @@ func (f *fakeServer) create(body string) string {
 
 type fakeOutputs map[uint64]string
 
-func (o fakeOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (o fakeOutputs) Output(ref model.TargetRef, off int64, p []byte) (int, error) {
 	return strings.NewReader(o[ref.Run]).ReadAt(p, off)
 }
 
-func (o fakeOutputs) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return nil, nil }
+func (o fakeOutputs) Gaps(model.TargetRef) ([]model.OutputGap, error) { return nil, nil }
 
 type noHistory struct{}
 
-func (noHistory) Took(*saltpeter.Event) (string, time.Duration) { return "tick", -1 }
+func (noHistory) Took(*model.Event) (string, time.Duration) { return "tick", -1 }
 
 // fakeFeed is a change feed with fixed events.
 type fakeFeed []sinks.Record
@@ -116,7 +116,7 @@ func (fakeFeed) Moved() <-chan struct{} { return nil }
 
 // mustDeliver delivers events to f through a new Writer, and waits until no documents are pending. It returns the
 // problems and rejections that the Writer reported.
-func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter.Event) (problems, rejected []string) {
+func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...model.Event) (problems, rejected []string) {
 	t.Helper()
 	f.docs = map[string]string{}
 	server := Server{
@@ -151,15 +151,15 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter
 	return problems, rejected
 }
 
-func resultEvent(run uint64, stored int) saltpeter.Event {
-	return saltpeter.Event{
-		Type:    saltpeter.EventMachineResult,
+func resultEvent(run uint64, stored int) model.Event {
+	return model.Event{
+		Type:    model.EventMachineResult,
 		Job:     "backup",
 		Group:   "db",
 		Run:     "backup_1",
 		Machine: "db1",
 		State:   "ok",
-		Ref:     saltpeter.TargetRef{Run: run},
+		Ref:     model.TargetRef{Run: run},
 		Stored:  uint64(stored),
 	}
 }
@@ -168,8 +168,8 @@ func resultEvent(run uint64, stored int) saltpeter.Event {
 func TestDocumentsMatchPythonFormat(t *testing.T) {
 	f := &fakeServer{}
 	mustDeliver(t, f, fakeOutputs{1: "10%\rdone\n"}, resultEvent(1, 9),
-		saltpeter.Event{
-			Type:    saltpeter.EventRunFinished,
+		model.Event{
+			Type:    model.EventRunFinished,
 			Job:     "backup",
 			Group:   "db",
 			Run:     "backup_1",
@@ -206,7 +206,7 @@ func TestWriterBacksOffWhileServerIsDown(t *testing.T) {
 			}
 			return 0, ""
 		}}
-		var events []saltpeter.Event
+		var events []model.Event
 		for i := range 500 {
 			events = append(events, resultEvent(uint64(i), 0))
 		}

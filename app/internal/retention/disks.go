@@ -8,16 +8,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // OutputLimitCalculator computes how much job output the cluster may store, given the space on the nodes' disks. Every
 // node stores a copy of all output.
 type OutputLimitCalculator struct {
 	Hosts         map[string]health.HostReport // the reports of the nodes that responded, by node name
-	Settings      saltpeter.Settings           // its output_total and feed_total must be the ones in effect
+	Settings      model.Settings               // its output_total and feed_total must be the ones in effect
 	CanRaiseTotal bool                         // large disks may raise the limit above output_total
 	StoredBytes   int64                        // bytes of stored output
 	Now           time.Time

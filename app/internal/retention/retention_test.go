@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 const mib = 1 << 20
@@ -62,7 +62,7 @@ func TestLimit(t *testing.T) {
 		for _, step := range steps {
 			d := OutputLimitCalculator{
 				Hosts:       map[string]health.HostReport{},
-				Settings:    saltpeter.DefaultSettings(),
+				Settings:    model.DefaultSettings(),
 				StoredBytes: step.stored * mib,
 				Now:         time.Unix(1e9, 0).Add(time.Duration(step.minute) * time.Minute),
 			}
@@ -83,7 +83,7 @@ func TestWarnings(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("j"))
 	for i := range 3 {
-		started := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
+		started := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
 		store.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var announcer HistoryDeletionWarner
@@ -111,7 +111,7 @@ func TestWarnings(t *testing.T) {
 		assertWarning(c.want)
 	}
 	for i, want := range []string{"will delete about 2 runs after", "will delete about 1 run after", ""} {
-		settings := saltpeter.DefaultSettings()
+		settings := model.DefaultSettings()
 		settings.HistoryRuns = i + 1
 		encoded, err := json.Marshal(settings)
 		if err != nil {

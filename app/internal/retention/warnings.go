@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxEstimateAge is how long an estimate of the history to be deleted is cached. Computing one is expensive, because it
@@ -26,12 +26,12 @@ type HistoryDeletionWarner struct {
 }
 
 // Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
-func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
-	var warnings []saltpeter.Alert
+func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []model.Alert {
+	var warnings []model.Alert
 	// The name tells the alerts of this kind apart.
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
-		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
+		warnings = append(warnings, model.Alert{Kind: model.AlertHistory, Name: name, Text: text})
 	}
 
 	// A user has lowered a limit, which takes effect after a delay.

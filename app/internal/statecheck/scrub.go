@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // scrubPauseFactor keeps a scrub idle for 90% of the time.

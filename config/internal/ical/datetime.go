@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 // dateTime is an iCalendar date, with or without a time of day.

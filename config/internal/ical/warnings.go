@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // warningReason holds the text and hint for one kind of warning about calendar events. The text completes a phrase such

@@ -13,10 +13,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
@@ -165,7 +165,7 @@ type grantTracer struct {
 	injector *injector
 }
 
-func (g grantTracer) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (g grantTracer) Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error) {
 	resp, err := g.Leader.Start(ctx, req)
 	if err == nil && resp.Granted {
 		g.injector.writeMarker("grant " + claimID(&req))
@@ -175,7 +175,7 @@ func (g grantTracer) Start(ctx context.Context, req saltpeter.GrantRequest) (sal
 
 // claimID returns an ID for a wrapper's request to start its command. It consists of the run, the target and the random
 // nonce that identifies the wrapper, so a repeated request has the same ID.
-func claimID(req *saltpeter.GrantRequest) string {
+func claimID(req *model.GrantRequest) string {
 	return fmt.Sprintf("%d/%d/%x", req.Ref.Run, req.Ref.Target, req.Nonce[:4])
 }
 
@@ -195,7 +195,7 @@ type crashStandbyWrappers struct {
 }
 
 func (w crashStandbyWrappers) Hand(
-	ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+	ctx context.Context, wrapperPath string, launch *model.Launch, run model.LaunchedRun,
 ) []uint32 {
 	w.injector.hit("hand.before")
 	undelivered := w.StandbyWrappers.Hand(ctx, wrapperPath, launch, run)
@@ -204,7 +204,7 @@ func (w crashStandbyWrappers) Hand(
 }
 
 func (l crashLauncher) Publish(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration,
 ) error {
 	l.injector.hit("publish.before")
 	err := l.Launcher.Publish(ctx, launch, job, window)
@@ -213,8 +213,8 @@ func (l crashLauncher) Publish(
 }
 
 func (l crashLauncher) Resolve(
-	ctx context.Context, job saltpeter.Job, subset []string, up bool,
-) ([]saltpeter.ResolvedMachine, error) {
+	ctx context.Context, job model.Job, subset []string, up bool,
+) ([]model.ResolvedMachine, error) {
 	l.injector.hit("resolve.before")
 	machines, err := l.Launcher.Resolve(ctx, job, subset, up)
 	l.injector.hit("resolve.after")

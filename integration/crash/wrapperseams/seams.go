@@ -28,8 +28,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/crash/point"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper"
 )
@@ -175,7 +175,7 @@ type crashExecutor struct {
 	injector *injector
 }
 
-func (e crashExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (wrapper.Process, error) {
+func (e crashExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (wrapper.Process, error) {
 	p, err := e.Executor.Prepare(ctx, spec)
 	if err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
@@ -118,10 +118,10 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			expression("pillar_exact", "tier:front"),
 			expression("ipcidr", "nonsense"),
 		},
-		CountedJob: func(id saltpeter.LaunchID) (string, map[string]any) {
+		CountedJob: func(id model.LaunchID) (string, map[string]any) {
 			return runAll(fmt.Sprintf("echo ran >> {{ opts['root_dir'] }}/ran-%s", id))
 		},
-		Executions: func(t *testing.T, id saltpeter.LaunchID) map[string]int {
+		Executions: func(t *testing.T, id model.LaunchID) map[string]int {
 			counts := make(map[string]int)
 			for _, minion := range rig.Minions {
 				text, err := os.ReadFile(filepath.Join(rig.Dir, minion.Name, "ran-"+id.String()))
@@ -179,7 +179,7 @@ func findBridgePID(t *testing.T, rig *saltrig.Rig) int {
 func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig) {
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 		ctx := await.Context(t)
-		id := saltpeter.LaunchIDAt(time.Now())
+		id := model.LaunchIDAt(time.Now())
 		publication := &saltclient.Publication{
 			ID:       id,
 			Function: "cmd.run_all",

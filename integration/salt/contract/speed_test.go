@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -43,13 +43,13 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	perResolve := time.Since(start) / resolves
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, concurrency)
-	firstID := saltpeter.LaunchIDAt(time.Now())
+	firstID := model.LaunchIDAt(time.Now())
 	start = time.Now()
 	for i := range publishes {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			publication := &saltclient.Publication{ID: firstID + saltpeter.LaunchID(i), Function: "test.ping",
+			publication := &saltclient.Publication{ID: firstID + model.LaunchID(i), Function: "test.ping",
 				Target: saltclient.TargetExpression{Type: "list", Text: []string{ids[i%len(ids)]}}}
 			if _, err := bridge.Publish(ctx, publication); err != nil {
 				t.Error(err)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -36,8 +36,8 @@ func TestInstallAndLaunchOnFreshMinions(t *testing.T) {
 
 func (e *saltEnv) newPublication(t *testing.T, useModule bool) *saltclient.Publication {
 	t.Helper()
-	launch := &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
-	p, err := e.newStarter(useModule).Publication(launch, &saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
+	launch := &model.Launch{ID: model.LaunchIDAt(time.Now())}
+	p, err := e.newStarter(useModule).Publication(launch, &model.Job{WrapperPath: e.wrapperPath}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,13 +19,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -165,12 +165,12 @@ func (n *testNode) acceptedKeys(_ context.Context, machine string) iter.Seq2[[]b
 type testLauncher struct{ node *testNode }
 
 func (l testLauncher) Resolve(
-	_ context.Context, _ saltpeter.Job, subset []string, _ bool,
-) ([]saltpeter.ResolvedMachine, error) {
-	var out []saltpeter.ResolvedMachine
+	_ context.Context, _ model.Job, subset []string, _ bool,
+) ([]model.ResolvedMachine, error) {
+	var out []model.ResolvedMachine
 	for _, id := range l.node.salt.IDs() {
 		if len(subset) == 0 || slices.Contains(subset, id) {
-			out = append(out, saltpeter.ResolvedMachine{Machine: id, Up: true})
+			out = append(out, model.ResolvedMachine{Machine: id, Up: true})
 		}
 	}
 	return out, nil
@@ -183,13 +183,13 @@ func (l testLauncher) Ping(_ context.Context, machines []string) ([]string, erro
 }
 
 func (l testLauncher) Publish(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *model.Launch, job *model.Job, window time.Duration,
 ) error {
 	node := l.node
 	starter := node.salt.newStarter(node.useModule)
 	starter.Cluster = node.clusterID
-	starter.URLs = func(*saltpeter.Job) []string { return []string{"wss://" + node.gatewayAddr} }
-	starter.Secrets = func(id saltpeter.LaunchID) (string, string, error) {
+	starter.URLs = func(*model.Job) []string { return []string{"wss://" + node.gatewayAddr} }
+	starter.Secrets = func(id model.LaunchID) (string, string, error) {
 		view := node.state.View()
 		token, pin, ok := node.keyring.LaunchCredentials(view.LaunchKey(id), view.Epoch(), node.clusterID, id.String())
 		if !ok {

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -165,8 +165,8 @@ func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (change
 func (e *saltEnv) newStarter(useModule bool) *saltclient.PublicationBuilder {
 	return &saltclient.PublicationBuilder{
 		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", Module: useModule,
-		Identity: func() string { return saltpeter.IdentitySaltKey },
-		URLs:     func(*saltpeter.Job) []string { return []string{"wss://127.0.0.1:1"} },
-		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "token", strings.Repeat("ab", 32), nil },
+		Identity: func() string { return model.IdentitySaltKey },
+		URLs:     func(*model.Job) []string { return []string{"wss://127.0.0.1:1"} },
+		Secrets:  func(model.LaunchID) (string, string, error) { return "token", strings.Repeat("ab", 32), nil },
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // A note excuses only the starts that it describes, and the numbers in it must be right.

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // imported is what the import made of one entry.
 type imported struct {
-	jobs    []*saltpeter.Job
+	jobs    []*model.Job
 	leftOut string   // the reason, if the entry was left out
 	notes   []string // the entry's own notes, and those about the whole import
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 var seed = flag.Uint64("seed", 1, "selects the random combinations of schedule keys")

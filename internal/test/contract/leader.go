@@ -9,43 +9,43 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Leader is the interface through which the scheduler changes the replicated state while its node leads the cluster.
 type Leader interface {
-	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
+	Claim(ctx context.Context, claims []model.Claim) ([]model.ClaimResult, error)
+	SetTargets(ctx context.Context, run uint64, machines []model.ResolvedMachine) error
 	SetTargetsAndLaunch(
-		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
-	) (*saltpeter.Launch, error)
-	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
-	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
+		ctx context.Context, run uint64, machines []model.ResolvedMachine,
+	) (*model.Launch, error)
+	LaunchBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
+	EndTargets(ctx context.Context, run uint64, ends []model.TargetEnd) error
+	EndRun(ctx context.Context, run uint64, state model.RunState, text string) error
 	PullMarks(ctx context.Context, tick int64) error
 }
 
 // StateView is the interface through which the scheduler reads the replicated state.
 type StateView interface {
-	Run(num uint64) (*saltpeter.Run, bool)
-	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
+	Run(num uint64) (*model.Run, bool)
+	TargetsOf(run uint64, from uint32, yield func(model.Target) bool)
 }
 
 // TestLeader checks that an implementation of the replicated state behaves as the scheduler expects. newLeader must
 // create a state in which job j has just become active. It returns the state's Leader, and a function that reads the
 // state's current view.
-func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() StateView)) {
+func TestLeader(t *testing.T, newLeader func(t *testing.T, j *model.Job) (Leader, func() StateView)) {
 	synctest.Test(t, func(t *testing.T) {
 		// The job is due every second, and each run uses two of the machines.
-		job := &saltpeter.Job{
+		job := &model.Job{
 			Name:            "j",
 			Targets:         []string{"*"},
 			TargetType:      "glob",
 			UseWrapper:      true,
-			Start:           saltpeter.StartClaim,
+			Start:           model.StartClaim,
 			AllowOverlap:    true,
 			NumberOfTargets: 2,
-			Schedule:        saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+			Schedule:        model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		}
 		encoded, err := job.Encode()
 		if err != nil {
@@ -57,7 +57,7 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			ctx:       t.Context(),
 			leader:    leader,
 			view:      view,
-			jobDigest: saltpeter.DigestOf(encoded),
+			jobDigest: model.DigestOf(encoded),
 			startUnix: time.Now().Unix(),
 			runs:      []uint64{0},
 		}
@@ -83,33 +83,33 @@ type leaderStep struct{ got, want string }
 func claimSteps(d *leaderDriver) []leaderStep {
 	return []leaderStep{
 		// A repeated claim returns the same run.
-		{d.claim(saltpeter.Claim{Tick: 10}), "run 1"},
-		{d.claim(saltpeter.Claim{Tick: 10}), "run 1"},
+		{d.claim(model.Claim{Tick: 10}), "run 1"},
+		{d.claim(model.Claim{Tick: 10}), "run 1"},
 
 		// A claim gets no run if it comes too late, is based on another job definition, or is for a future time.
-		{d.claim(saltpeter.Claim{Tick: 9}), "decided 0"},
-		{d.claim(saltpeter.Claim{Tick: 11, Digest: saltpeter.Digest{1}}), "stale 0"},
-		{d.claim(saltpeter.Claim{Tick: 61}), "early 0"},
+		{d.claim(model.Claim{Tick: 9}), "decided 0"},
+		{d.claim(model.Claim{Tick: 11, Digest: model.Digest{1}}), "stale 0"},
+		{d.claim(model.Claim{Tick: 61}), "early 0"},
 
 		// One claim can skip several ticks. They stay skipped, and later ticks get runs.
-		{d.claim(saltpeter.Claim{Tick: 12, Last: 20, Count: 9, Skip: saltpeter.SkipMissed}), "skipped 0"},
-		{d.claim(saltpeter.Claim{Tick: 20}), "skipped 0"},
-		{d.claim(saltpeter.Claim{Tick: 21}), "run 2"},
-		{d.claim(saltpeter.Claim{Tick: 22}), "run 3"},
-		{d.claim(saltpeter.Claim{Tick: 60}), "run 4"},
+		{d.claim(model.Claim{Tick: 12, Last: 20, Count: 9, Skip: model.SkipMissed}), "skipped 0"},
+		{d.claim(model.Claim{Tick: 20}), "skipped 0"},
+		{d.claim(model.Claim{Tick: 21}), "run 2"},
+		{d.claim(model.Claim{Tick: 22}), "run 3"},
+		{d.claim(model.Claim{Tick: 60}), "run 4"},
 
 		// PullMarks rewinds the job's schedule. That doesn't create a second run for any tick.
 		{fmt.Sprint(d.leader.PullMarks(d.ctx, d.startUnix+20)), "<nil>"},
-		{d.claim(saltpeter.Claim{Tick: 21}), "run 2"},
-		{d.claim(saltpeter.Claim{Tick: 60}), "run 4"},
-		{d.claim(saltpeter.Claim{Tick: 59}), "decided 0"},
+		{d.claim(model.Claim{Tick: 21}), "run 2"},
+		{d.claim(model.Claim{Tick: 60}), "run 4"},
+		{d.claim(model.Claim{Tick: 59}), "decided 0"},
 	}
 }
 
 // launchSteps returns the test steps that assign machines to four runs, launch the runs and end them.
 func launchSteps(d *leaderDriver) []leaderStep {
-	up := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name, Up: true} }
-	down := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name} }
+	up := func(name string) model.ResolvedMachine { return model.ResolvedMachine{Machine: name, Up: true} }
+	down := func(name string) model.ResolvedMachine { return model.ResolvedMachine{Machine: name} }
 	const firstBatch, secondBatch = 0, 1
 	const targetA, targetC = 0, 1
 
@@ -125,20 +125,20 @@ func launchSteps(d *leaderDriver) []leaderStep {
 		{d.launchRun1(secondBatch), "conflict"},
 
 		// A target ends only if it is in the state that the caller expects.
-		{d.endTargetOfRun1(targetA, saltpeter.Waiting, saltpeter.Unreachable), "running a:launched c:launched"},
-		{d.endTargetOfRun1(targetA, saltpeter.Launched, saltpeter.NotStarted), "running a:not-started c:launched"},
-		{d.endTargetOfRun1(targetA, saltpeter.Launched, saltpeter.Unreachable), "running a:not-started c:launched"},
+		{d.endTargetOfRun1(targetA, model.Waiting, model.Unreachable), "running a:launched c:launched"},
+		{d.endTargetOfRun1(targetA, model.Launched, model.NotStarted), "running a:not-started c:launched"},
+		{d.endTargetOfRun1(targetA, model.Launched, model.Unreachable), "running a:not-started c:launched"},
 		{d.launchRun1(secondBatch), "conflict"},
 
 		// The run ends with its last target, and can't be ended again.
-		{d.endTargetOfRun1(targetC, saltpeter.Launched, saltpeter.Unreachable), "failed a:not-started c:unreachable"},
-		{d.endRun(1, saltpeter.RunNoTargets), "failed a:not-started c:unreachable"},
+		{d.endTargetOfRun1(targetC, model.Launched, model.Unreachable), "failed a:not-started c:unreachable"},
+		{d.endRun(1, model.RunNoTargets), "failed a:not-started c:unreachable"},
 
 		// If too few machines are up, run 2 includes one that is down.
 		{d.setTargets(2, up("a"), down("b")), "running a:waiting b:unreachable"},
 
 		// Run 3 accepts no targets after it has ended.
-		{d.endRun(3, saltpeter.RunNoTargets), "no-targets"},
+		{d.endRun(3, model.RunNoTargets), "no-targets"},
 		{d.setTargets(3, up("a")), "no-targets"},
 		{d.setTargetsAndLaunch(3, up("a")), "no launch; no-targets"},
 
@@ -152,29 +152,29 @@ type leaderDriver struct {
 	ctx       context.Context
 	leader    Leader
 	view      func() StateView
-	jobDigest saltpeter.Digest
+	jobDigest model.Digest
 	startUnix int64 // when the job became active
 
 	// runs holds the run numbers in the order in which they appeared. The steps refer to runs by their index here,
 	// because a skipped start may use up a run number. Index 0 means "no run".
 	runs      []uint64
-	launchIDs []saltpeter.LaunchID // the IDs that LaunchBatch has returned
+	launchIDs []model.LaunchID // the IDs that LaunchBatch has returned
 }
 
 // claim asks the leader to start or skip a scheduled run of the test job. c.Tick and c.Last are in seconds since the
 // job became active. The returned text holds the outcome and the run's index, such as "run 1".
-func (d *leaderDriver) claim(c saltpeter.Claim) string {
+func (d *leaderDriver) claim(c model.Claim) string {
 	c.Job = "j"
-	c.Cause = saltpeter.CauseTick
+	c.Cause = model.CauseTick
 	c.Tick += d.startUnix
 	if c.Last != 0 {
 		c.Last += d.startUnix
 	}
-	if c.Digest == (saltpeter.Digest{}) {
+	if c.Digest == (model.Digest{}) {
 		c.Digest = d.jobDigest
 	}
 
-	results, err := d.leader.Claim(d.ctx, []saltpeter.Claim{c})
+	results, err := d.leader.Claim(d.ctx, []model.Claim{c})
 	if err != nil || len(results) != 1 {
 		return fmt.Sprint(results, err)
 	}
@@ -187,14 +187,14 @@ func (d *leaderDriver) claim(c saltpeter.Claim) string {
 }
 
 var outcomeNames = []string{
-	saltpeter.ClaimRun:     "run",
-	saltpeter.ClaimSkipped: "skipped",
-	saltpeter.ClaimDecided: "decided",
-	saltpeter.ClaimStale:   "stale",
-	saltpeter.ClaimEarly:   "early",
+	model.ClaimRun:     "run",
+	model.ClaimSkipped: "skipped",
+	model.ClaimDecided: "decided",
+	model.ClaimStale:   "stale",
+	model.ClaimEarly:   "early",
 }
 
-func (d *leaderDriver) setTargets(run int, machines ...saltpeter.ResolvedMachine) string {
+func (d *leaderDriver) setTargets(run int, machines ...model.ResolvedMachine) string {
 	return d.describeRun(run, d.leader.SetTargets(d.ctx, d.runs[run], machines))
 }
 
@@ -204,7 +204,7 @@ func (d *leaderDriver) launchRun1(batch int) string {
 	launch, err := d.leader.LaunchBatch(d.ctx, d.runs[1], batch)
 	switch {
 	case err != nil:
-		return string(saltpeter.CodeOf(err))
+		return string(model.CodeOf(err))
 	case launch == nil:
 		return "none"
 	}
@@ -212,7 +212,7 @@ func (d *leaderDriver) launchRun1(batch int) string {
 	return strings.Join(launch.Machines, " ")
 }
 
-func (d *leaderDriver) setTargetsAndLaunch(run int, machines ...saltpeter.ResolvedMachine) string {
+func (d *leaderDriver) setTargetsAndLaunch(run int, machines ...model.ResolvedMachine) string {
 	launch, err := d.leader.SetTargetsAndLaunch(d.ctx, d.runs[run], machines)
 	if launch == nil {
 		return "no launch; " + d.describeRun(run, err)
@@ -220,12 +220,12 @@ func (d *leaderDriver) setTargetsAndLaunch(run int, machines ...saltpeter.Resolv
 	return strings.Join(launch.Machines, " ") + "; " + d.describeRun(run, err)
 }
 
-func (d *leaderDriver) endTargetOfRun1(target uint32, from, to saltpeter.TargetState) string {
-	ends := []saltpeter.TargetEnd{{Target: target, From: from, State: to}}
+func (d *leaderDriver) endTargetOfRun1(target uint32, from, to model.TargetState) string {
+	ends := []model.TargetEnd{{Target: target, From: from, State: to}}
 	return d.describeRun(1, d.leader.EndTargets(d.ctx, d.runs[1], ends))
 }
 
-func (d *leaderDriver) endRun(run int, state saltpeter.RunState) string {
+func (d *leaderDriver) endRun(run int, state model.RunState) string {
 	return d.describeRun(run, d.leader.EndRun(d.ctx, d.runs[run], state, ""))
 }
 
@@ -238,7 +238,7 @@ func (d *leaderDriver) describeRun(run int, err error) string {
 	r, _ := d.view().Run(d.runs[run])
 	text := r.State.String()
 	const fromFirstTarget = 0
-	d.view().TargetsOf(d.runs[run], fromFirstTarget, func(target saltpeter.Target) bool {
+	d.view().TargetsOf(d.runs[run], fromFirstTarget, func(target model.Target) bool {
 		text += " " + target.Machine + ":" + target.State.String()
 		return true
 	})

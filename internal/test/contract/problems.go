@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // FinishedRun describes a run for [JobHistory.AddRun].
@@ -14,7 +14,7 @@ type FinishedRun struct {
 	Machines []string
 	// States holds each machine's result. Killed means that a user killed the run after the other machines had ended.
 	// NotStarted means that a user named a machine that the job doesn't match.
-	States []saltpeter.TargetState
+	States []model.TargetState
 	// IsPartial is true if a user named the machines.
 	IsPartial bool
 }
@@ -24,7 +24,7 @@ type JobHistory interface {
 	AddRun(run FinishedRun)
 	// MarkKnown reports whether the mark was accepted.
 	MarkKnown() bool
-	Status() (saltpeter.JobStatus, []saltpeter.OpenFailure)
+	Status() (model.JobStatus, []model.OpenFailure)
 }
 
 // TestProblems checks which problems a state opens and ends when a job's runs end.
@@ -72,12 +72,12 @@ func TestProblems(t *testing.T, newHistory func(t *testing.T) JobHistory) {
 }
 
 func parseFinishedRun(text string) (run FinishedRun) {
-	states := map[string]saltpeter.TargetState{
-		"ok":          saltpeter.OK,
-		"failed":      saltpeter.Failed,
-		"unreachable": saltpeter.Unreachable,
-		"mistyped":    saltpeter.NotStarted,
-		"killed":      saltpeter.Killed,
+	states := map[string]model.TargetState{
+		"ok":          model.OK,
+		"failed":      model.Failed,
+		"unreachable": model.Unreachable,
+		"mistyped":    model.NotStarted,
+		"killed":      model.Killed,
 	}
 	text, run.IsPartial = strings.CutPrefix(text, "only ")
 	for result := range strings.FieldsSeq(text) {
@@ -88,7 +88,7 @@ func parseFinishedRun(text string) (run FinishedRun) {
 	return run
 }
 
-func describeProblems(status saltpeter.JobStatus, failures []saltpeter.OpenFailure) string {
+func describeProblems(status model.JobStatus, failures []model.OpenFailure) string {
 	if !status.TracksProblems || len(status.FailsOn) != len(failures) {
 		return fmt.Sprintf("inconsistent status %+v", status)
 	}

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // A wrapper is the program that runs a job's command on a machine. Two wrappers may compete for the same machine, and
@@ -20,9 +20,9 @@ import (
 // WrapperBackend is the part of the replicated state that wrappers use, through a node's gateway. A wrapper asks for
 // permission to start its command, resumes after a lost connection, and reports the command's progress.
 type WrapperBackend interface {
-	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
-	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
-	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
+	Start(ctx context.Context, req model.GrantRequest) (model.GrantResponse, error)
+	Resume(ctx context.Context, req model.ResumeRequest) (model.ResumeResponse, error)
+	Report(ctx context.Context, reports []model.Report) ([]model.ReportResponse, error)
 }
 
 // WrapperSecrets holds the secrets of the two wrappers that TestWrappers simulates. Each wrapper identifies itself with
@@ -37,25 +37,25 @@ const (
 
 // scenarioStep is one call that a wrapper makes in a test scenario, together with the expected response.
 type scenarioStep struct {
-	wrapper, action int                // the calling wrapper (0 or 1), and the call that it makes
-	updates         []saltpeter.Update // the updates to report, for actionReport
-	want            string             // a summary of the response; "next 2" means that update 2 is expected next
+	wrapper, action int            // the calling wrapper (0 or 1), and the call that it makes
+	updates         []model.Update // the updates to report, for actionReport
+	want            string         // a summary of the response; "next 2" means that update 2 is expected next
 }
 
-func updateList(list ...saltpeter.Update) []saltpeter.Update { return list }
+func updateList(list ...model.Update) []model.Update { return list }
 
-func newOutputUpdate(seq uint64) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")}
+func newOutputUpdate(seq uint64) model.Update {
+	return model.Update{Kind: model.UpdateOutput, Seq: seq, Data: []byte("x")}
 }
 
-func newResultUpdate(seq uint64) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq}
+func newResultUpdate(seq uint64) model.Update {
+	return model.Update{Kind: model.UpdateResult, Seq: seq}
 }
 
 var (
-	startedUpdate  = saltpeter.Update{Kind: saltpeter.UpdateStarted}
-	declinedUpdate = saltpeter.Update{Kind: saltpeter.UpdateDeclined, Code: 1}
-	skip3To6Update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}
+	startedUpdate  = model.Update{Kind: model.UpdateStarted}
+	declinedUpdate = model.Update{Kind: model.UpdateDeclined, Code: 1}
+	skip3To6Update = model.Update{Kind: model.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}
 )
 
 var scenarios = map[string][]scenarioStep{
@@ -111,7 +111,7 @@ var nonHolderScenario = []scenarioStep{
 // Set onlyHolderReports if a wrapper without that permission has no way to send reports in this implementation. The
 // scenario that tests such reports is then skipped.
 func TestWrappers(
-	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, saltpeter.GrantRequest),
+	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, model.GrantRequest),
 ) {
 	runSteps := func(t *testing.T, steps []scenarioStep) {
 		backend, req := newBackend(t)
@@ -132,20 +132,20 @@ func TestWrappers(
 }
 
 // execute makes the step's call, and returns a summary of the response for comparison with s.want.
-func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req saltpeter.GrantRequest) string {
+func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req model.GrantRequest) string {
 	t.Helper()
 	switch s.action {
 	case actionStart:
 		return grantRequestOutcome(t.Context(), backend, req)
 	case actionResume:
-		return resumeAndDescribeResponse(t.Context(), backend, saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
+		return resumeAndDescribeResponse(t.Context(), backend, model.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
 	default:
 		return reportAndDescribeResponse(t.Context(), backend,
-			saltpeter.Report{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates})
+			model.Report{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates})
 	}
 }
 
-func grantRequestOutcome(ctx context.Context, backend WrapperBackend, req saltpeter.GrantRequest) string {
+func grantRequestOutcome(ctx context.Context, backend WrapperBackend, req model.GrantRequest) string {
 	resp, err := backend.Start(ctx, req)
 	switch {
 	case err != nil:
@@ -156,7 +156,7 @@ func grantRequestOutcome(ctx context.Context, backend WrapperBackend, req saltpe
 	return "refused"
 }
 
-func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req saltpeter.ResumeRequest) string {
+func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req model.ResumeRequest) string {
 	resp, err := backend.Resume(ctx, req)
 	holdsGrant := resp.Winner
 	switch {
@@ -164,7 +164,7 @@ func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req 
 		return err.Error()
 	case resp.Done:
 		return "done"
-	case !holdsGrant && resp.State > saltpeter.Launched: // the other wrapper has the grant
+	case !holdsGrant && resp.State > model.Launched: // the other wrapper has the grant
 		return "another's"
 	case !holdsGrant:
 		return resp.State.String()
@@ -177,8 +177,8 @@ func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req 
 	return summary
 }
 
-func reportAndDescribeResponse(ctx context.Context, backend WrapperBackend, report saltpeter.Report) string {
-	responses, err := backend.Report(ctx, []saltpeter.Report{report})
+func reportAndDescribeResponse(ctx context.Context, backend WrapperBackend, report model.Report) string {
+	responses, err := backend.Report(ctx, []model.Report{report})
 	if err != nil {
 		return err.Error()
 	}

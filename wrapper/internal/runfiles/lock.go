@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 

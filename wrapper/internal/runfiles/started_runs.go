@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 )
 
 // StartedRuns is the path of a file that remembers about the last 100,000 commands that a machine has started. Nodes

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/syscollective/saltpeter/internal/accounts"
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/accounts"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // userAccount is the user that a command runs as.

@@ -4,12 +4,12 @@ import (
 	"os/user"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 // commandEnv returns the environment for a job's command, without its secrets. acct may be nil.
-func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAccount) []string {
+func commandEnv(inheritedEnv []string, spec *model.CommandSpec, acct *userAccount) []string {
 	const roomForOwnVars = 10 // for HOME, SP_JOB_NAME and the others below
 
 	// Each call of set overrides any earlier value of the variable.

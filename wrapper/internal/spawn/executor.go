@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
@@ -18,7 +18,7 @@ import (
 type Executor interface {
 	// Prepare starts a process for the given command. The process doesn't run the command until [Process.Exec] is
 	// called. An error means that nothing was started. ctx applies to this call only, not to the process.
-	Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error)
+	Prepare(ctx context.Context, spec *model.CommandSpec) (Process, error)
 }
 
 // Process is a command's process. Until Exec is called, it waits and does not run the command.
@@ -98,7 +98,7 @@ func NewLocalExecutor(
 func selfReexecCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
 
 // Prepare implements Executor.
-func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
+func (e *LocalExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (Process, error) {
 	if e.unitReady != nil {
 		select {
 		case <-e.unitReady:
@@ -143,7 +143,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 
 // newExecParams returns the command line, environment, directory and limits of a job's command.
 func (e *LocalExecutor) newExecParams(
-	spec *saltpeter.CommandSpec, inheritedEnv []string, acct *userAccount, secrets map[string]string,
+	spec *model.CommandSpec, inheritedEnv []string, acct *userAccount, secrets map[string]string,
 ) (execParams, error) {
 	limits, err := rlimitsFromJobLimits(spec.Limits)
 	if err != nil {

@@ -12,15 +12,16 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
-	"golang.org/x/sys/unix"
 )
 
-func newSpec(command string) *saltpeter.CommandSpec {
-	return &saltpeter.CommandSpec{Run: "job_1", Job: "job", Machine: "m1", Command: command}
+func newSpec(command string) *model.CommandSpec {
+	return &model.CommandSpec{Run: "job_1", Job: "job", Machine: "m1", Command: command}
 }
 
 // newTestExecutor returns an executor that starts this test binary as its child, and does not use ptrace.
@@ -30,7 +31,7 @@ func newTestExecutor() *LocalExecutor {
 
 // runAndReadOutput runs a command with executor, and returns its output. It returns an error if the command
 // does not start, or does not exit with code 0.
-func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.CommandSpec) (string, error) {
+func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *model.CommandSpec) (string, error) {
 	t.Helper()
 	p, err := executor.Prepare(t.Context(), spec)
 	if err != nil {
@@ -53,7 +54,7 @@ func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.Com
 }
 
 // mustRun is like runAndReadOutput, but fails the test on an error.
-func mustRun(t *testing.T, executor *LocalExecutor, spec *saltpeter.CommandSpec) string {
+func mustRun(t *testing.T, executor *LocalExecutor, spec *model.CommandSpec) string {
 	t.Helper()
 	out, err := runAndReadOutput(t, executor, spec)
 	if err != nil {
@@ -233,7 +234,7 @@ func TestExecFailsIfChildDied(t *testing.T) {
 	defer p.Close()
 	p.SignalAll(9)
 	p.Wait()
-	if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err == nil {
+	if err := p.Exec(procfs.TimeSinceBoot() + model.MaxExecWithin); err == nil {
 		t.Error("Exec succeeded although the child is dead")
 	}
 	p.Reap()
@@ -259,7 +260,7 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 			defer p.Reap()
 			defer p.Close()
 			got := ""
-			if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err != nil {
+			if err := p.Exec(procfs.TimeSinceBoot() + model.MaxExecWithin); err != nil {
 				got = err.Error()
 			}
 			if got != tt.want {
@@ -284,7 +285,7 @@ func TestExecSaysWhyChildDied(t *testing.T) {
 			defer p.Reap()
 			defer p.Close()
 
-			err = p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin)
+			err = p.Exec(procfs.TimeSinceBoot() + model.MaxExecWithin)
 
 			if want := "child process died before executing the command: " + test.want; fmt.Sprint(err) != want {
 				t.Errorf("got %q, want %q", err, want)
@@ -300,7 +301,7 @@ func BenchmarkExec(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := p.Exec(procfs.TimeSinceBoot() + saltpeter.MaxExecWithin); err != nil {
+		if err := p.Exec(procfs.TimeSinceBoot() + model.MaxExecWithin); err != nil {
 			b.Fatal(fmt.Errorf("exec: %w", err))
 		}
 		p.Wait()

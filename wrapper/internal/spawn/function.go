@@ -17,8 +17,8 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 )
 
 // A job can call a Salt function, such as "state.apply web", instead of a shell command. Its command is then sp_wrapper
@@ -51,7 +51,7 @@ type executorSettings struct {
 }
 
 // saltFunctionArgv returns the command line that runs SaltFunctionMain for a job.
-func (e *LocalExecutor) saltFunctionArgv(spec *saltpeter.CommandSpec) []string {
+func (e *LocalExecutor) saltFunctionArgv(spec *model.CommandSpec) []string {
 	job, _ := json.Marshal(functionJob{ // encoding strings can't fail
 		Run:          spec.Run,
 		Minion:       e.minion,

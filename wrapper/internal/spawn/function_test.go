@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
@@ -88,8 +88,8 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tempDir := t.TempDir()
-			spec := &saltpeter.CommandSpec{
-				Run: "j_1", Command: saltpeter.TooOldCommand, Function: tc.function,
+			spec := &model.CommandSpec{
+				Run: "j_1", Command: model.TooOldCommand, Function: tc.function,
 				Env: map[string]string{"WORDS": "x; y", "TMPDIR": tempDir},
 			}
 
@@ -111,7 +111,7 @@ var fakeSaltCall string
 func TestEverySaltPythonRunsExecutor(t *testing.T) {
 	testenv.ForEachSaltPython(t, func(t *testing.T, python string) {
 		executor := executorWithSaltCall(t, "exec "+python+` -W error -c "$SCRIPT" "$@"`)
-		spec := &saltpeter.CommandSpec{
+		spec := &model.CommandSpec{
 			Run: "j_1", Function: "state.apply", Env: map[string]string{"SCRIPT": fakeSaltCall},
 		}
 
@@ -127,7 +127,7 @@ func TestEverySaltPythonRunsExecutor(t *testing.T) {
 func TestFunctionKeepsBracesInEveryShell(t *testing.T) {
 	for _, shell := range []string{"sh", "bash"} {
 		t.Run(shell, func(t *testing.T) {
-			argv := newTestExecutor().saltFunctionArgv(&saltpeter.CommandSpec{Function: "test.arg x={a:1,b:2}"})
+			argv := newTestExecutor().saltFunctionArgv(&model.CommandSpec{Function: "test.arg x={a:1,b:2}"})
 			argv[3] = testenv.RequireProgram(t, "echo") // in place of sp_wrapper
 			cmd := exec.Command(testenv.RequireProgram(t, shell))
 			cmd.Args = argv
@@ -146,7 +146,7 @@ func TestFunctionKeepsBracesInEveryShell(t *testing.T) {
 func TestFunctionRunsWithoutTempDir(t *testing.T) {
 	const script = `test -s "${4#*=}/executors/saltpeter.py" && echo >&3 && ` +
 		`echo '{"local": {"x_|-a_|-a_|-y": {"result": null}}}'`
-	spec := &saltpeter.CommandSpec{Function: "state.apply", Env: map[string]string{"TMPDIR": "/proc"}}
+	spec := &model.CommandSpec{Function: "state.apply", Env: map[string]string{"TMPDIR": "/proc"}}
 
 	got, _ := runAndReadOutput(t, executorWithSaltCall(t, script), spec)
 
@@ -188,9 +188,9 @@ func TestStateRunMasksSecretsBeforeShortening(t *testing.T) {
 		if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		spec := &saltpeter.CommandSpec{
-			Command: saltpeter.TooOldCommand, Function: "state.apply",
-			Secrets: map[string]saltpeter.Secret{"TOKEN": {File: file}},
+		spec := &model.CommandSpec{
+			Command: model.TooOldCommand, Function: "state.apply",
+			Secrets: map[string]model.Secret{"TOKEN": {File: file}},
 		}
 		for _, tc := range cases {
 			if got, _ := runAndReadOutput(t, executorWithSaltCall(t, tc.script), spec); got != tc.want+"\n" {

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // A job's "memory" and "cpus" limits apply to all of its processes together. The kernel enforces them through a control
@@ -21,7 +21,7 @@ import (
 
 // applyCgroupLimits moves a process into a new systemd unit that enforces the job's "memory" and "cpus" limits, if it
 // has any. Call it before the command starts running, so that the command's children belong to the unit too.
-func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec) error {
+func applyCgroupLimits(ctx context.Context, pid int, spec *model.CommandSpec) error {
 	properties := cgroupProperties(spec.Limits)
 	if len(properties) == 0 {
 		return nil
@@ -38,7 +38,7 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	}
 
 	// In some containers, systemd accepts limits that have no effect. So check that the kernel enforces them.
-	controllerByLimit := map[string]string{saltpeter.LimitMemory: "memory", saltpeter.LimitCPUs: "cpu"}
+	controllerByLimit := map[string]string{model.LimitMemory: "memory", model.LimitCPUs: "cpu"}
 	for name, controller := range controllerByLimit {
 		if _, limited := spec.Limits[name]; !limited {
 			continue
@@ -51,11 +51,11 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 }
 
 // cgroupProperties returns the properties of a systemd unit that enforce a job's memory and cpus limits.
-func cgroupProperties(limits saltpeter.Limits) (properties []unitProperty) {
-	if maxBytes, ok := limits[saltpeter.LimitMemory]; ok {
+func cgroupProperties(limits model.Limits) (properties []unitProperty) {
+	if maxBytes, ok := limits[model.LimitMemory]; ok {
 		properties = []unitProperty{{"MemoryMax", uint64(maxBytes)}, {"MemorySwapMax", uint64(0)}}
 	}
-	if milliCPUs, ok := limits[saltpeter.LimitCPUs]; ok {
+	if milliCPUs, ok := limits[model.LimitCPUs]; ok {
 		microsPerSecond := milliCPUs * 1000
 		properties = append(properties, unitProperty{"CPUQuotaPerSecUSec", uint64(microsPerSecond)})
 	}

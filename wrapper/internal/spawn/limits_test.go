@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // Limits and secrets must apply both with ptrace and with a child. The spec's Command is only a notice for older
@@ -16,11 +16,11 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 	if err := os.WriteFile(file, []byte("swordfish\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	spec := &saltpeter.CommandSpec{
-		Command: saltpeter.TooOldCommand,
+	spec := &model.CommandSpec{
+		Command: model.TooOldCommand,
 		Script:  `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
-		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}},
-		Limits:  saltpeter.Limits{"nofile": 77, "core": 0},
+		Secrets: map[string]model.Secret{"PASSWORD": {File: file}},
+		Limits:  model.Limits{"nofile": 77, "core": 0},
 	}
 	for name, executor := range map[string]*LocalExecutor{
 		"held":  {usePtrace: true, ChildCommand: selfReexecCommand(), Env: os.Environ()},
@@ -29,11 +29,11 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
 			t.Errorf("%s: output = %q, %v, want the limits applied and the secret masked", name, got, err)
 		}
-		for limit, want := range map[string]string{"magic": "not known", saltpeter.LimitMemory: "need systemd"} {
-			if _, err := os.Stat(systemdDir); err == nil && limit == saltpeter.LimitMemory {
+		for limit, want := range map[string]string{"magic": "not known", model.LimitMemory: "need systemd"} {
+			if _, err := os.Stat(systemdDir); err == nil && limit == model.LimitMemory {
 				continue
 			}
-			limited := &saltpeter.CommandSpec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}
+			limited := &model.CommandSpec{Script: "echo ran", Limits: model.Limits{limit: 1 << 30}}
 			got, err := runAndReadOutput(t, executor, limited)
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s with limit %s: got %q, %v, want an error explaining the limit", name, limit, got, err)
@@ -44,7 +44,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 
 func TestMemoryLimitsDoNotCrashHelper(t *testing.T) {
 	spec := newSpec("ulimit -Hv; ulimit -Sd")
-	spec.Limits = saltpeter.Limits{"as": 30 << 20, "data": 10 << 20}
+	spec.Limits = model.Limits{"as": 30 << 20, "data": 10 << 20}
 	spec.Env = map[string]string{}
 	for _, name := range "ABCDEFGHIJ" { // makes the helper allocate memory for the exec
 		spec.Env[string(name)] = strings.Repeat("x", 100_000)

@@ -1,6 +1,6 @@
 package spawn
 
-import "github.com/syscollective/saltpeter/internal/plain"
+import "github.com/syscollective/saltpeter/internal/text/plain"
 
 // A secret can appear in output with invisible bytes between its characters. For example, grep may print "hunter2" as
 // "hun\x1b[31mter2", and UTF-16 text has NUL bytes. Web pages and notifications remove such bytes and would then show

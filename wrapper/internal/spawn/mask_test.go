@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // chunkedProcess is a Process whose output arrives in the given chunks. The last chunksAfterStop of them are available

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // rlimitResources maps the names of per-process limits, as used in limits.conf, to their resource numbers.
@@ -38,16 +38,16 @@ type rlimit struct {
 
 // rlimitsFromJobLimits converts a job's limits to rlimits, sorted by name. It omits "memory" and "cpus", because those
 // are not per-process limits.
-func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
+func rlimitsFromJobLimits(limits model.Limits) (rlimits []rlimit, err error) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
-		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
+		if name == model.LimitMemory || name == model.LimitCPUs {
 			continue
 		}
 		if _, ok := rlimitResources[name]; !ok {
 			return nil, fmt.Errorf("limit %s is not known to this sp_wrapper", name)
 		}
 		value := uint64(limits[name])
-		if limits[name] == saltpeter.Unlimited {
+		if limits[name] == model.Unlimited {
 			value = unix.RLIM_INFINITY
 		}
 		rlimits = append(rlimits, rlimit{name, value})
@@ -136,10 +136,10 @@ func maxOpenFiles() uint64 {
 
 // ExplainExceededLimit guesses from a command's exit code which resource limit ended it, and returns a message for the
 // user. It returns "" if no limit seems responsible. cpuTime must include the children that the command waited for.
-func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
+func ExplainExceededLimit(limits model.Limits, code int, cpuTime time.Duration) string {
 	isSet := func(name string) bool {
 		value, ok := limits[name]
-		return ok && value != saltpeter.Unlimited
+		return ok && value != model.Unlimited
 	}
 
 	// The kernel does not report why it sent a signal, so this is a guess. A shell reports a signal as 128 plus its
@@ -152,7 +152,7 @@ func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Durati
 		if isSet("cpu") && cpuTime >= allowed-tolerance {
 			return fmt.Sprintf("killed, probably for using up its CPU time of %v (limits: cpu)", allowed)
 		}
-		if isSet(saltpeter.LimitMemory) {
+		if isSet(model.LimitMemory) {
 			return "killed, probably for using too much memory (limits: memory)"
 		}
 	case syscall.SIGXFSZ:

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 func TestSetRlimit(t *testing.T) {
@@ -55,7 +55,7 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &own); err != nil {
 		t.Fatal(err)
 	}
-	spec := &saltpeter.CommandSpec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
+	spec := &model.CommandSpec{Script: "ulimit -n", Limits: model.Limits{"nofile": model.Unlimited}}
 	for _, usePtrace := range []bool{true, false} {
 		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfReexecCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {
@@ -65,9 +65,9 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 }
 
 func TestExplainExceededLimit(t *testing.T) {
-	both := saltpeter.Limits{"cpu": 60, "memory": 1 << 30}
+	both := model.Limits{"cpu": 60, "memory": 1 << 30}
 	for _, tt := range []struct {
-		limits  saltpeter.Limits
+		limits  model.Limits
 		code    int
 		cpuTime time.Duration
 		want    string
@@ -76,10 +76,10 @@ func TestExplainExceededLimit(t *testing.T) {
 		{both, 137, 40 * time.Second, "(limits: memory)"},
 		{both, 1, time.Hour, ""},
 		{both, 153, 0, ""},
-		{saltpeter.Limits{"cpu": 60}, 137, time.Second, ""},
-		{saltpeter.Limits{"cpu": saltpeter.Unlimited}, 137, time.Hour, ""},
-		{saltpeter.Limits{"fsize": 0}, 153, 0, "(limits: fsize)"},
-		{saltpeter.Limits{"stack": 1 << 16}, 139, 0, "(limits: stack)"},
+		{model.Limits{"cpu": 60}, 137, time.Second, ""},
+		{model.Limits{"cpu": model.Unlimited}, 137, time.Hour, ""},
+		{model.Limits{"fsize": 0}, 153, 0, "(limits: fsize)"},
+		{model.Limits{"stack": 1 << 16}, 139, 0, "(limits: stack)"},
 		{nil, 137, time.Hour, ""},
 	} {
 		got := ExplainExceededLimit(tt.limits, tt.code, tt.cpuTime)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/wrapper/internal/envfile"
 )
 
@@ -26,7 +26,7 @@ var maxVariableSize = 32 * os.Getpagesize()
 // readSecrets reads a job's secrets from files on this machine or from Salt's pillar, and returns their values by
 // environment variable name. Warnings and errors name the secret, but never show its value.
 func readSecrets(
-	ctx context.Context, secrets map[string]saltpeter.Secret, minion SaltMinion,
+	ctx context.Context, secrets map[string]model.Secret, minion SaltMinion,
 ) (values map[string]string, warnings []string, _ error) {
 	values = make(map[string]string, len(secrets))
 	pillarKeys := make(map[string]string) // by variable name
@@ -114,7 +114,7 @@ func callUntilContextDone[T any](ctx context.Context, fn func() (T, error)) (T, 
 type secretValue struct{ value, warning string }
 
 // readSecretValueFromFile returns the value of a secret that is configured with the "file" or "env_file" setting.
-func readSecretValueFromFile(name string, secret saltpeter.Secret) (secretValue, error) {
+func readSecretValueFromFile(name string, secret model.Secret) (secretValue, error) {
 	text, err := readSecretFile(secretPath(secret))
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		// The caller adds the path to the error.
@@ -133,7 +133,7 @@ func readSecretValueFromFile(name string, secret saltpeter.Secret) (secretValue,
 }
 
 // secretPath returns the path of the file that holds a secret. Only one of File and EnvFile is ever set.
-func secretPath(secret saltpeter.Secret) string { return secret.File + secret.EnvFile }
+func secretPath(secret model.Secret) string { return secret.File + secret.EnvFile }
 
 // readSecretFile returns the content of a regular file, without a byte order mark.
 func readSecretFile(path string) (string, error) {

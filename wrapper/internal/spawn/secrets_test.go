@@ -9,13 +9,13 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // assertSecret checks the value that readSecrets returns for a secret named A, or its error if wantErr is set.
-func assertSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
+func assertSecret(t *testing.T, secret model.Secret, want, wantErr string) {
 	t.Helper()
-	got, _, err := readSecrets(t.Context(), map[string]saltpeter.Secret{"A": secret}, SaltMinion{})
+	got, _, err := readSecrets(t.Context(), map[string]model.Secret{"A": secret}, SaltMinion{})
 	if wantErr == "" {
 		if err != nil || got["A"] != want {
 			t.Errorf("%+v: got %.50q, %v; want %.50q", secret, got["A"], err, want)
@@ -46,23 +46,23 @@ func TestReadSecretsFromFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
-		secret    saltpeter.Secret
+		secret    model.Secret
 		want, err string
 	}{
-		{saltpeter.Secret{File: writeFile("plain", "hunter22\n")}, "hunter22", ""},
-		{saltpeter.Secret{File: link}, "hunter22", ""},
-		{saltpeter.Secret{File: writeFile("windows", "\ufeffline 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
-		{saltpeter.Secret{File: writeFile("empty", "\ufeff\n")}, "", dir + "/empty: is empty"},
-		{saltpeter.Secret{File: dir + "/none"}, "", "A: " + dir + "/none: no such file or directory"},
-		{saltpeter.Secret{File: writeFile("nul", "hunter\x00b")}, "", "NUL"},
-		{saltpeter.Secret{File: writeFile("huge", strings.Repeat("x", maxSecretFileSize+1))}, "", "larger than 1 MiB"},
-		{saltpeter.Secret{File: pipe}, "", pipe + ": is not a regular file"},
-		{saltpeter.Secret{File: os.DevNull}, "", "is not a regular file"},
-		{saltpeter.Secret{EnvFile: pipe}, "", "is not a regular file"},
-		{saltpeter.Secret{EnvFile: writeFile("env", "\ufeffA=\"hunter\\$2\" # new\r\nB=2\r\n")}, "hunter$2", ""},
-		{saltpeter.Secret{EnvFile: writeFile("words", "\ufeffA=hunter two\r\n")}, "hunter two", ""},
-		{saltpeter.Secret{EnvFile: writeFile("command", "\nA=$(hunter)\n")}, "", dir + "/command: line 2: "},
-		{saltpeter.Secret{EnvFile: writeFile("other", "AA=1\n")}, "", "has no line A="},
+		{model.Secret{File: writeFile("plain", "hunter22\n")}, "hunter22", ""},
+		{model.Secret{File: link}, "hunter22", ""},
+		{model.Secret{File: writeFile("windows", "\ufeffline 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
+		{model.Secret{File: writeFile("empty", "\ufeff\n")}, "", dir + "/empty: is empty"},
+		{model.Secret{File: dir + "/none"}, "", "A: " + dir + "/none: no such file or directory"},
+		{model.Secret{File: writeFile("nul", "hunter\x00b")}, "", "NUL"},
+		{model.Secret{File: writeFile("huge", strings.Repeat("x", maxSecretFileSize+1))}, "", "larger than 1 MiB"},
+		{model.Secret{File: pipe}, "", pipe + ": is not a regular file"},
+		{model.Secret{File: os.DevNull}, "", "is not a regular file"},
+		{model.Secret{EnvFile: pipe}, "", "is not a regular file"},
+		{model.Secret{EnvFile: writeFile("env", "\ufeffA=\"hunter\\$2\" # new\r\nB=2\r\n")}, "hunter$2", ""},
+		{model.Secret{EnvFile: writeFile("words", "\ufeffA=hunter two\r\n")}, "hunter two", ""},
+		{model.Secret{EnvFile: writeFile("command", "\nA=$(hunter)\n")}, "", dir + "/command: line 2: "},
+		{model.Secret{EnvFile: writeFile("other", "AA=1\n")}, "", "has no line A="},
 	} {
 		assertSecret(t, tt.secret, tt.want, tt.err)
 	}
@@ -71,7 +71,7 @@ func TestReadSecretsFromFiles(t *testing.T) {
 func TestValidateVariableMatchesKernelLimit(t *testing.T) {
 	longest := strings.Repeat("x", maxVariableSize-len("KEY=\x00"))
 	for value, fits := range map[string]bool{longest: true, longest + "x": false} {
-		_, err := runAndReadOutput(t, newTestExecutor(), &saltpeter.CommandSpec{
+		_, err := runAndReadOutput(t, newTestExecutor(), &model.CommandSpec{
 			Command: ":", Env: map[string]string{"KEY": value},
 		})
 		if checkErr := validateEnvVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
@@ -108,13 +108,13 @@ func TestReadSecretsFromPillar(t *testing.T) {
 		{`echo hunter22 >&2; exit 1`, "", "exit status 1"},
 	} {
 		installFakeSaltCall(t, tt.script)
-		assertSecret(t, saltpeter.Secret{Pillar: "a:b"}, tt.want, tt.err)
+		assertSecret(t, model.Secret{Pillar: "a:b"}, tt.want, tt.err)
 	}
 }
 
 func TestCallUntilContextDoneLeavesHungRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
+		ctx, cancel := context.WithTimeout(t.Context(), model.MaxExecWithin)
 		defer cancel()
 		_, err := callUntilContextDone(ctx, func() (string, error) {
 			<-t.Context().Done()

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/saltstate"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // Salt applies one set of states at a time on a minion, and refuses other state runs meanwhile. A state job waits for

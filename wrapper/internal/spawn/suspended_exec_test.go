@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
@@ -31,11 +31,11 @@ func executorsByMode() map[string]*LocalExecutor {
 func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 	testenv.RequireSystemTier(t)
 	CloseExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
-	for _, modify := range []func(*saltpeter.CommandSpec){
-		func(*saltpeter.CommandSpec) {},
-		func(s *saltpeter.CommandSpec) { s.Cwd = "/usr" },
-		func(s *saltpeter.CommandSpec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
-		func(s *saltpeter.CommandSpec) {
+	for _, modify := range []func(*model.CommandSpec){
+		func(*model.CommandSpec) {},
+		func(s *model.CommandSpec) { s.Cwd = "/usr" },
+		func(s *model.CommandSpec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
+		func(s *model.CommandSpec) {
 			if testenv.HasRoot() {
 				s.User = "nobody"
 			}

@@ -6,13 +6,13 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // An OOM kill of one process must not stop the rest of the command. If systemd is too old for OOMPolicy, the unit must
 // be created without it, but never without its limits. "make test-kernel" and "make test-production" use real systemd.
 func TestScopeFallsBackOnOlderProperties(t *testing.T) {
-	limits := cgroupProperties(saltpeter.Limits{saltpeter.LimitMemory: 1 << 20, saltpeter.LimitCPUs: 500})
+	limits := cgroupProperties(model.Limits{model.LimitMemory: 1 << 20, model.LimitCPUs: 500})
 	required := []string{"MemoryMax", "MemorySwapMax", "CPUQuotaPerSecUSec", "Description", "PIDs", "After"}
 	want := [][]string{
 		slices.Concat(required, []string{"CollectMode", "OOMPolicy"}),

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // dirVariable is the environment variable from which the helper programs read the path of the demo's directory.

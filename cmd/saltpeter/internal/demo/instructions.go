@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // printInstructions prints the demo's address and three things to try. The text fits a terminal of 80 columns and 24

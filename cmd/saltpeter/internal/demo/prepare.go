@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/zones"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // These are the names of files and directories inside the demo's directory.
@@ -155,7 +155,7 @@ PATH=%s:$PATH:%s
 
 // findWrapper returns the path of sp_wrapper. It looks in binDir first, then in the standard install locations.
 func findWrapper(binDir string) (string, error) {
-	defaultPath, packagedPath := saltpeter.WrapperSearchPaths(saltpeter.WrapperPath)
+	defaultPath, packagedPath := model.WrapperSearchPaths(model.WrapperPath)
 	for _, path := range []string{filepath.Join(binDir, "sp_wrapper"), defaultPath, packagedPath} {
 		if _, err := os.Stat(path); err == nil {
 			return path, nil

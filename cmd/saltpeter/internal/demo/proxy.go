@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // webhookPath is the URL path at which the demo's proxy receives the cluster's notifications.
@@ -64,7 +64,7 @@ type proxy struct {
 func openProxy(address string, nodes []nodeEndpoints) (*proxy, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "open the demo's address: %w", err).
+		return nil, model.Errorf(model.CodeConflict, "open the demo's address: %w", err).
 			WithHint("without --port and --net (PORT and NET for make), the demo picks a free port itself")
 	}
 	p := &proxy{listener: listener, nodes: nodes, owners: ownerUIDs()}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // shutdown kills the runs and then stops the nodes gracefully. Either step can fail or time out, for example if most

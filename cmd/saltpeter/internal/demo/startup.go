@@ -10,12 +10,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/history"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
-	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
 // setupTokenName is the name of the API token with which the demo sets up its cluster, so that users can distinguish
@@ -136,7 +136,7 @@ func (d *demo) newSetupClient(ctx context.Context) (*client.Client, error) {
 func (d *demo) createToken(ctx context.Context, name string) (secret string, err error) {
 	err = d.retry(ctx, "create a token", func() error {
 		// An earlier attempt may have created the token without returning its secret.
-		if _, err := d.client.RevokeToken(ctx, name); err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+		if _, err := d.client.RevokeToken(ctx, name); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}
 		const neverExpires = 0
@@ -152,7 +152,7 @@ func startFirstRuns(ctx context.Context, setup *client.Client) error {
 	for _, job := range sample.StartupJobs() {
 		_, err := setup.Start(ctx, client.Start{Job: job, Key: "first-" + job})
 		// A conflict means that the schedule has just started the job.
-		if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+		if err != nil && model.CodeOf(err) != model.CodeConflict {
 			return fmt.Errorf("start %s: %w", job, err)
 		}
 	}
@@ -165,7 +165,7 @@ func (d *demo) retry(ctx context.Context, description string, step func() error)
 	var stepErr error
 	waitErr := d.waitFor(ctx, "timed out", func() bool {
 		stepErr = step()
-		if stepErr == nil || ctx.Err() != nil || !api.Retryable(saltpeter.CodeOf(stepErr)) {
+		if stepErr == nil || ctx.Err() != nil || !api.Retryable(model.CodeOf(stepErr)) {
 			return true
 		}
 		d.printf("The nodes are slow to answer. Trying again to %s …\n", description)

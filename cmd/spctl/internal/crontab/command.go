@@ -6,7 +6,7 @@ import (
 
 	"mvdan.cc/sh/v3/syntax"
 
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // defaultShells are the values of SHELL that mean /bin/sh. Saltpeter uses that shell anyway, so they need no

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 var update = flag.Bool("update", false, "write testdata/*.golden anew")

@@ -9,9 +9,9 @@ import (
 
 	"mvdan.cc/sh/v3/syntax"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // Job is a converted job, ready to be written to a configuration file. Most fields hold the job setting of the same
@@ -82,7 +82,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 		isGlob := strings.ContainsAny(job.Machines[0], "*?[")
 		if len(job.Machines) > 1 || isGlob {
 			// As under cron, a machine that is still running the job must not hold up the others.
-			job.Overlap = saltpeter.OverlapMachine
+			job.Overlap = model.OverlapMachine
 		}
 		for _, part := range job.SplitByMachines() {
 			if job.Name != "" {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // parseAssignment parses a line of the form NAME = value. It removes quotes around the name or the value, and does not

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/script"
+	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
 // The warnings in this file are recorded with addDifference, and are shown only if the entry is converted. An entry

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/script"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/script"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // This file converts a call of cmd.run, or of a similar Salt function, to a job that runs the command itself:

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 )
 
 // maskedValue is the placeholder that Salt's pillar.items prints instead of each string, since Salt 3008.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/plain"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // handledKeys are the keys of a Salt schedule entry that are either converted or irrelevant to Saltpeter.
@@ -100,7 +100,7 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	job.Description = e.findDescription()
 	job.Timezone = e.src.Zone
 	job.Machines, job.TargetType = e.targets.toJobTargets()
-	job.Overlap = saltpeter.OverlapMachine // Salt counts maxrunning on each minion
+	job.Overlap = model.OverlapMachine // Salt counts maxrunning on each minion
 	if plan.splay > 0 {
 		job.Splay = units.FormatSeconds(plan.splay)
 	}
@@ -214,7 +214,7 @@ func (c *converter) reserveJobName(saltName string) string {
 	if strings.HasPrefix(base, "saltpeter_") { // this prefix is reserved for sections of the configuration
 		base = "salt-" + base
 	}
-	if saltpeter.CheckJobName(base) != nil {
+	if model.CheckJobName(base) != nil {
 		base = "salt-job"
 	}
 	return c.usedNames.Reserve(base)

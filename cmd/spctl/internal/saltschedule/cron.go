@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // Salt evaluates an entry's "cron" key with Python's croniter library. Croniter takes the usual five fields, and the

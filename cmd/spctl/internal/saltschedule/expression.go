@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // Durations are in seconds, as are the constants minute, hour and day. A time of day is in seconds since midnight.

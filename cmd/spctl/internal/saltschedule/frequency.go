@@ -4,7 +4,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // An entry can combine an interval with a daily time window, such as every 90 minutes between 08:00 and 17:00. Salt

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
 
 // stateFunctions are the functions of Salt's "state" module, such as "apply" in state.apply. The list covers Salt 3006

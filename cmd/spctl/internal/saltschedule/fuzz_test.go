@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // FuzzConvert checks that no input causes a panic, and that each converted job has a valid schedule.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxInterval is the longest interval, in seconds, that a job's "every" setting can express.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // commandPolicy limits the shell commands that a minion may run through Salt functions such as cmd.run. It holds the
@@ -49,7 +49,7 @@ func matchesAnyGlob(globs any, command string) bool {
 	}
 	return slices.ContainsFunc(list, func(v any) bool {
 		glob, isText := v.(string)
-		return isText && saltpeter.MatchPattern(glob, command)
+		return isText && model.MatchPattern(glob, command)
 	})
 }
 

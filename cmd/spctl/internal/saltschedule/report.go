@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // maxNamedMinions is the maximum number of minions listed in one note.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
-	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
 // jobCountsByWarning holds the number of affected jobs for each common warning. These warnings are shown once per

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
 // In this package, durations are in seconds, and times of day are in seconds since midnight. A date is a time.Time in

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sys/bounded"
 )
 
 // SearchServer is an Elasticsearch or OpenSearch server to which the Python Saltpeter, this program's predecessor,

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // request is a command and the envelope that names its sender.
@@ -13,11 +13,11 @@ type request struct {
 
 // callers lists the users. Two tokens have the same name, and one is limited to a group that few jobs are in.
 var callers = []fsm.Envelope{
-	{Actor: "ann", TokenHash: saltpeter.Digest{1}, KeyPrefix: "1/"},
-	{Actor: "ann", TokenHash: saltpeter.Digest{2}, KeyPrefix: "2/"},
+	{Actor: "ann", TokenHash: model.Digest{1}, KeyPrefix: "1/"},
+	{Actor: "ann", TokenHash: model.Digest{2}, KeyPrefix: "2/"},
 	{Actor: "bob", KeyPrefix: "bob/"},
 	{Actor: "bob"},
-	{Actor: "eve", TokenHash: saltpeter.Digest{3}, KeyPrefix: "3/", Groups: []string{"h"}},
+	{Actor: "eve", TokenHash: model.Digest{3}, KeyPrefix: "3/", Groups: []string{"h"}},
 }
 
 // applyAsUser applies a user's command, and returns its result. Sometimes a node then repeats an earlier command.

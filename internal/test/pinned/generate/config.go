@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // configure activates a configuration. Job "a" has random keys, "b" and "c" follow it, and "d" competes with it.
@@ -23,25 +23,25 @@ func (w *world) configure() {
 		}
 	}
 	if w.chance(10) {
-		config.Maintenance = saltpeter.FileMaintenance{Global: w.chance(30), Machines: machines[:1]}
+		config.Maintenance = model.FileMaintenance{Global: w.chance(30), Machines: machines[:1]}
 	}
 	if w.maxCode >= fsm.CodeRules2 {
 		config.Pushed = w.chance(30)
 		config.From = w.store.View().Revision().Number
 		config.By = pick(w, "", "bob")
 	}
-	w.activateJobs(config, w.settings(), slices.DeleteFunc(w.jobs(), func(*saltpeter.Job) bool { return w.chance(15) }))
+	w.activateJobs(config, w.settings(), slices.DeleteFunc(w.jobs(), func(*model.Job) bool { return w.chance(15) }))
 }
 
 // activateJobs completes config with the settings and those jobs that the active rules allow, and applies it.
-func (w *world) activateJobs(config *fsm.ApplyConfig, settings saltpeter.Settings, jobs []*saltpeter.Job) {
+func (w *world) activateJobs(config *fsm.ApplyConfig, settings model.Settings, jobs []*model.Job) {
 	config.ID = w.newID()
 	config.Last = true
 	config.FilesDigest = "f"
 	config.Settings = must(json.Marshal(settings))
 	if w.hasSince(fsm.CodeRules7, "files of revisions", 50) {
 		config.Files = []string{"a.yaml", w.newID() + ".yaml"}
-		config.SettingChanges = []saltpeter.SettingChange{{Type: "channel", Name: "ops", Kind: "changed"}}
+		config.SettingChanges = []model.SettingChange{{Type: "channel", Name: "ops", Kind: "changed"}}
 	}
 
 	put := &fsm.PutDefinitions{}
@@ -49,21 +49,21 @@ func (w *world) activateJobs(config *fsm.ApplyConfig, settings saltpeter.Setting
 		if w.allows(job) {
 			encoded := must(job.Encode())
 			put.Encoded = append(put.Encoded, encoded)
-			config.Jobs = append(config.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
+			config.Jobs = append(config.Jobs, model.JobDigest{Name: job.Name, Digest: model.DigestOf(encoded)})
 		}
 	}
 	w.apply(put, config)
 }
 
-func (w *world) settings() saltpeter.Settings {
-	s := saltpeter.DefaultSettings()
+func (w *world) settings() model.Settings {
+	s := model.DefaultSettings()
 	if w.maxCode >= fsm.CodeRules2 {
-		s.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook}}
+		s.Channels = []model.Channel{{Name: "ops", Kind: model.ChannelWebhook}}
 		s.Notify = []string{"ops"}
 		s.Shadow = len(w.entries) > 2 && w.chance(15)
 	}
 	if w.maxCode >= fsm.CodeRules2 && w.chance(70) {
-		s.Channels = append(s.Channels, saltpeter.Channel{Name: "pager", Kind: saltpeter.ChannelWebhook})
+		s.Channels = append(s.Channels, model.Channel{Name: "pager", Kind: model.ChannelWebhook})
 	}
 	if w.maxCode >= fsm.CodeRules6 && w.has("reminders", 30) {
 		s.Channels[0].Remind = time.Minute
@@ -72,9 +72,9 @@ func (w *world) settings() saltpeter.Settings {
 		s.Channels[0].KnownLabel = true
 	}
 	if w.maxCode >= fsm.CodeRules3 {
-		s.Resources = map[string]saltpeter.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
+		s.Resources = map[string]model.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
 		if w.has("limit on all jobs", 10) {
-			s.Resources["*"] = saltpeter.Resource{Most: 2, Each: w.chance(30)}
+			s.Resources["*"] = model.Resource{Most: 2, Each: w.chance(30)}
 		}
 	}
 	if w.hasSince(fsm.CodeRules9, "min_voters", 20) {
@@ -89,7 +89,7 @@ func (w *world) settings() saltpeter.Settings {
 	return s
 }
 
-func (w *world) jobs() []*saltpeter.Job {
+func (w *world) jobs() []*model.Job {
 	a := newJob("a")
 	for _, option := range jobOptions {
 		changed := *a
@@ -102,13 +102,13 @@ func (w *world) jobs() []*saltpeter.Job {
 		a.Schedule.Min = "0-29"
 		a.Schedule.More = pick(w, "* 30-59 * * * * *", "* 30-44 * * * * *\n* 45-59 * * * * *")
 	}
-	jobs := []*saltpeter.Job{a}
+	jobs := []*model.Job{a}
 
 	if w.has("after", 45) {
 		b := newJob("b")
 		b.After, b.Notify, b.AllowOverlap = "a", []string{"ops"}, w.has("followers overlap", 50)
 		if w.maxCode >= fsm.CodeRules3 && w.has("followers wait", 30) && !b.AllowOverlap {
-			b.Queue = saltpeter.QueueWait
+			b.Queue = model.QueueWait
 		}
 		if w.maxCode >= fsm.CodeRules3 && w.has("after all", 25) {
 			b.After, b.AfterAll = "", []string{"a", "d"}
@@ -131,11 +131,11 @@ func (w *world) jobs() []*saltpeter.Job {
 	return jobs
 }
 
-func newJob(name string) *saltpeter.Job {
-	return &saltpeter.Job{
+func newJob(name string) *model.Job {
+	return &model.Job{
 		Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob", OutputLimit: 8,
-		Schedule:   saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		UseWrapper: true, Start: saltpeter.StartClaim,
+		Schedule:   model.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		UseWrapper: true, Start: model.StartClaim,
 	}
 }
 
@@ -143,60 +143,60 @@ func newJob(name string) *saltpeter.Job {
 var jobOptions = []struct {
 	key     string
 	percent int
-	set     func(w *world, j *saltpeter.Job)
+	set     func(w *world, j *model.Job)
 }{
-	{"notify", 85, func(w *world, j *saltpeter.Job) {
+	{"notify", 85, func(w *world, j *model.Job) {
 		j.Notify = pick(w, []string{"ops"}, []string{"ops"}, []string{"pager"}, []string{"ops", "pager"})
 	}},
-	{"heartbeat_url", 25, func(_ *world, j *saltpeter.Job) { j.HeartbeatURL = "http://localhost/" }},
-	{"group", 10, func(_ *world, j *saltpeter.Job) { j.Group = "h" }},
-	{"function", 25, func(_ *world, j *saltpeter.Job) {
+	{"heartbeat_url", 25, func(_ *world, j *model.Job) { j.HeartbeatURL = "http://localhost/" }},
+	{"group", 10, func(_ *world, j *model.Job) { j.Group = "h" }},
+	{"function", 25, func(_ *world, j *model.Job) {
 		j.Function = "state.apply"
 		j.OutputLimit = 1 << 20
 	}},
-	{"written keys", 70, func(w *world, j *saltpeter.Job) {
+	{"written keys", 70, func(w *world, j *model.Job) {
 		j.Written = json.RawMessage(pick(w, `{"command":"a"}`, `{"command":"b"}`, `{"command":"a","user":"u"}`))
 	}},
-	{"schedule: never", 15, func(_ *world, j *saltpeter.Job) { j.Schedule = saltpeter.Schedule{Written: "never"} }},
-	{"timeout", 40, func(_ *world, j *saltpeter.Job) { j.Timeout = 30 * time.Second }},
-	{"notify_output", 20, func(_ *world, j *saltpeter.Job) { j.NotifyOutput = j.Notify }},
-	{"notify_after", 25, func(_ *world, j *saltpeter.Job) { j.NotifyAfter = 2 }},
-	{"finish_within", 30, func(_ *world, j *saltpeter.Job) { j.FinishWithin = 10 * time.Second }},
-	{"allow_overlap", 25, func(_ *world, j *saltpeter.Job) { j.AllowOverlap = true }},
-	{"overlap: machine", 20, func(_ *world, j *saltpeter.Job) {
+	{"schedule: never", 15, func(_ *world, j *model.Job) { j.Schedule = model.Schedule{Written: "never"} }},
+	{"timeout", 40, func(_ *world, j *model.Job) { j.Timeout = 30 * time.Second }},
+	{"notify_output", 20, func(_ *world, j *model.Job) { j.NotifyOutput = j.Notify }},
+	{"notify_after", 25, func(_ *world, j *model.Job) { j.NotifyAfter = 2 }},
+	{"finish_within", 30, func(_ *world, j *model.Job) { j.FinishWithin = 10 * time.Second }},
+	{"allow_overlap", 25, func(_ *world, j *model.Job) { j.AllowOverlap = true }},
+	{"overlap: machine", 20, func(_ *world, j *model.Job) {
 		if !j.MayOverlap() {
-			j.Overlap = saltpeter.OverlapMachine
+			j.Overlap = model.OverlapMachine
 		}
 	}},
-	{"overlap: wait or replace", 50, func(w *world, j *saltpeter.Job) {
+	{"overlap: wait or replace", 50, func(w *world, j *model.Job) {
 		if !j.MayOverlap() {
-			j.Queue = pick(w, saltpeter.QueueWait, saltpeter.QueueReplace)
+			j.Queue = pick(w, model.QueueWait, model.QueueReplace)
 		}
 	}},
-	{"number_of_targets", 25, func(w *world, j *saltpeter.Job) { j.NumberOfTargets = pick(w, 1, 2) }},
-	{"batch_size", 20, func(w *world, j *saltpeter.Job) { j.Batch.Size = pick(w, 1, 2) }},
-	{"stop_after_failures", 50, func(_ *world, j *saltpeter.Job) { j.StopAfter.Machines = min(j.Batch.Size, 1) }},
-	{"retry", 60, func(w *world, j *saltpeter.Job) {
-		j.Retry = saltpeter.Retry{Times: pick(w, 1, 2), Delay: pick(w, 0, 10*time.Second), Lost: w.chance(50)}
+	{"number_of_targets", 25, func(w *world, j *model.Job) { j.NumberOfTargets = pick(w, 1, 2) }},
+	{"batch_size", 20, func(w *world, j *model.Job) { j.Batch.Size = pick(w, 1, 2) }},
+	{"stop_after_failures", 50, func(_ *world, j *model.Job) { j.StopAfter.Machines = min(j.Batch.Size, 1) }},
+	{"retry", 60, func(w *world, j *model.Job) {
+		j.Retry = model.Retry{Times: pick(w, 1, 2), Delay: pick(w, 0, 10*time.Second), Lost: w.chance(50)}
 	}},
-	{"unreachable", 25, func(w *world, j *saltpeter.Job) { j.Unreachable = pick(w, 4000, saltpeter.FullShare) }},
-	{"success", 15, func(_ *world, j *saltpeter.Job) { j.Success = 5000 }},
-	{"splay", 15, func(_ *world, j *saltpeter.Job) { j.Splay = 5 * time.Second }},
-	{"start_within", 20, func(_ *world, j *saltpeter.Job) { j.StartWithin = 10 * time.Second }},
-	{"uses", 25, func(w *world, j *saltpeter.Job) {
+	{"unreachable", 25, func(w *world, j *model.Job) { j.Unreachable = pick(w, 4000, model.FullShare) }},
+	{"success", 15, func(_ *world, j *model.Job) { j.Success = 5000 }},
+	{"splay", 15, func(_ *world, j *model.Job) { j.Splay = 5 * time.Second }},
+	{"start_within", 20, func(_ *world, j *model.Job) { j.StartWithin = 10 * time.Second }},
+	{"uses", 25, func(w *world, j *model.Job) {
 		j.Uses = pick(w, []string{"db"}, []string{"disk"}, []string{"db", "disk"})
 	}},
-	{"catch_up", 65, func(w *world, j *saltpeter.Job) {
+	{"catch_up", 65, func(w *world, j *model.Job) {
 		if j.NumberOfTargets == 0 && j.StartWithin == 0 {
 			j.CatchUp = pick(w, time.Minute, time.Hour, time.Hour)
 		}
 	}},
-	{"parameters", 25, func(w *world, j *saltpeter.Job) {
+	{"parameters", 25, func(w *world, j *model.Job) {
 		j.Parameters = map[string]string{"p": pick(w, "0", "[0-9]", "[0-9]")}
 		if w.has("default values", 70) {
 			j.Env = map[string]string{"p": "1"}
 		}
 	}},
-	{"no wrapper", 8, func(_ *world, j *saltpeter.Job) { j.UseWrapper = false }},
+	{"no wrapper", 8, func(_ *world, j *model.Job) { j.UseWrapper = false }},
 	{"reboot", 35, addReboot},
 }

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 var machines = []string{"m1", "m2", "m3"}
@@ -33,7 +33,7 @@ func (w *world) step() {
 	}
 	w.fireTimers()
 	w.reportProblems()
-	w.store.View().Unfinished(func(r *saltpeter.Run) bool {
+	w.store.View().Unfinished(func(r *model.Run) bool {
 		w.advanceRun(r.Num)
 		return true
 	})
@@ -45,25 +45,25 @@ func (w *world) tick(job string) {
 		return
 	}
 	w.now += 3000
-	claim := saltpeter.Claim{Job: job, Digest: status.Digest, Tick: w.now / 1000, Cause: saltpeter.CauseTick}
+	claim := model.Claim{Job: job, Digest: status.Digest, Tick: w.now / 1000, Cause: model.CauseTick}
 	if w.hasSince(fsm.CodeRules7, "backlog", 20) && w.chance(50) {
 		claim.DelayedRun = w.pickRun().Num
-		claim.Skip = pick(w, 0, 0, saltpeter.SkipOverload)
+		claim.Skip = pick(w, 0, 0, model.SkipOverload)
 	}
-	claims := []saltpeter.Claim{claim}
+	claims := []model.Claim{claim}
 	if w.has("missed starts", 35) && w.chance(35) {
 		earlier := claim
 		earlier.Tick -= 2
-		earlier.Cause = saltpeter.CauseMisfire
-		earlier.Skip = pick(w, 0, saltpeter.SkipMissed, saltpeter.SkipMissed, saltpeter.SkipNoLauncher)
+		earlier.Cause = model.CauseMisfire
+		earlier.Skip = pick(w, 0, model.SkipMissed, model.SkipMissed, model.SkipNoLauncher)
 		if w.maxCode >= fsm.CodeRules3 && w.chance(15) {
-			earlier.Skip = saltpeter.SkipChanged
+			earlier.Skip = model.SkipChanged
 		}
 		if w.hasSince(fsm.CodeRules8, "recoveries", 50) && w.chance(40) {
-			earlier.Skip = saltpeter.SkipRecovered
+			earlier.Skip = model.SkipRecovered
 		}
 		earlier.Last, earlier.Count = earlier.Tick+1, 2
-		claims = pick(w, []saltpeter.Claim{earlier}, []saltpeter.Claim{earlier, claim})
+		claims = pick(w, []model.Claim{earlier}, []model.Claim{earlier, claim})
 	}
 	w.apply(&fsm.ClaimRuns{Claims: claims})
 	if w.chance(3) {
@@ -101,15 +101,15 @@ func (w *world) advanceRun(num uint64) {
 	switch {
 	case view.Held(num) != nil:
 		if isLate {
-			w.apply(&fsm.EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: reason})
+			w.apply(&fsm.EndRun{Run: num, State: model.RunLaunchFailed, Text: reason})
 		}
-	case r.State == saltpeter.RunClaimed:
+	case r.State == model.RunClaimed:
 		w.setTargets(r, job)
-	case isLate && r.Counts[saltpeter.Waiting] > 0:
+	case isLate && r.Counts[model.Waiting] > 0:
 		end := &fsm.EndTargets{Run: num}
-		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-			end.Ends = append(end.Ends, saltpeter.TargetEnd{
-				Target: t.Ref.Target, From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: reason,
+		view.TargetsOf(num, 0, func(t model.Target) bool {
+			end.Ends = append(end.Ends, model.TargetEnd{
+				Target: t.Ref.Target, From: model.Waiting, State: model.NotStarted, Text: reason,
 			})
 			return true
 		})
@@ -126,19 +126,19 @@ func (w *world) advanceRun(num uint64) {
 
 // endWaitingMachine ends one of the run's machines without launching it, as the leader does with a held machine.
 func (w *world) endWaitingMachine(num uint64) {
-	var waiting []saltpeter.Target
-	w.store.View().TargetsOf(num, 0, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Waiting {
+	var waiting []model.Target
+	w.store.View().TargetsOf(num, 0, func(t model.Target) bool {
+		if t.State == model.Waiting {
 			waiting = append(waiting, t)
 		}
 		return true
 	})
-	w.apply(endTarget(pick(w, waiting...), pick(w, saltpeter.NotStarted, saltpeter.Unreachable)))
+	w.apply(endTarget(pick(w, waiting...), pick(w, model.NotStarted, model.Unreachable)))
 }
 
-func (w *world) setTargets(r *saltpeter.Run, job *saltpeter.Job) {
+func (w *world) setTargets(r *model.Run, job *model.Job) {
 	if w.has("failed launches", 35) && w.chance(30) {
-		state := pick(w, saltpeter.RunLaunchFailed, saltpeter.RunLaunchFailed, saltpeter.RunNoTargets)
+		state := pick(w, model.RunLaunchFailed, model.RunLaunchFailed, model.RunNoTargets)
 		w.apply(&fsm.EndRun{Run: r.Num, State: state, Text: "salt"})
 		return
 	}
@@ -167,15 +167,15 @@ func (w *world) setTargets(r *saltpeter.Run, job *saltpeter.Job) {
 	w.apply(c)
 }
 
-func (w *world) canLaunch(r *saltpeter.Run) bool {
+func (w *world) canLaunch(r *model.Run) bool {
 	view := w.store.View()
 	usesResources, hasSlot := len(view.UsesOf(r.Num)) > 0, view.FindsPlace(r.Num)
 	switch {
-	case r.Counts[saltpeter.Launched] > 0 || r.Counts[saltpeter.Waiting] == 0:
+	case r.Counts[model.Launched] > 0 || r.Counts[model.Waiting] == 0:
 		return false
 	case r.Splay != nil:
 		return hasSlot || r.Splay.NextMillis != 0 && r.Splay.NextMillis <= w.now
-	case r.Counts[saltpeter.Granted]+r.Counts[saltpeter.Started] > 0:
+	case r.Counts[model.Granted]+r.Counts[model.Started] > 0:
 		return usesResources && hasSlot
 	default:
 		return !usesResources || hasSlot
@@ -184,11 +184,11 @@ func (w *world) canLaunch(r *saltpeter.Run) bool {
 
 // advanceMachine lets one machine start its command, report, or fall silent.
 func (w *world) advanceMachine() {
-	var open []saltpeter.Target
+	var open []model.Target
 	view := w.store.View()
-	view.Runs(0, func(r *saltpeter.Run) bool {
-		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-			isActive := !t.State.Final() && t.State != saltpeter.Waiting
+	view.Runs(0, func(r *model.Run) bool {
+		view.TargetsOf(r.Num, 0, func(t model.Target) bool {
+			isActive := !t.State.Final() && t.State != model.Waiting
 			if isActive || t.Won && !t.Done && w.chance(15) {
 				open = append(open, t)
 			}
@@ -207,91 +207,91 @@ func (w *world) advanceMachine() {
 	switch {
 	case t.Reboot != nil:
 		w.advanceReboot(t)
-	case t.State == saltpeter.Launched:
+	case t.State == model.Launched:
 		w.startCommand(t)
 	default:
 		w.continueCommand(t)
 	}
 }
 
-func (w *world) startCommand(t saltpeter.Target) {
-	t.Nonce = saltpeter.Nonce{1}
-	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b"}
+func (w *world) startCommand(t model.Target) {
+	t.Nonce = model.Nonce{1}
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b"}
 	if w.maxCode >= fsm.CodeRules7 && w.chance(97) {
 		wrapper.InitStart = "1"
 	}
-	ask := &fsm.StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
-	started := saltpeter.Update{Kind: saltpeter.UpdateStarted}
+	ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
+	started := model.Update{Kind: model.UpdateStarted}
 	if w.hasSince(fsm.CodeRules7, "durations", 50) {
 		started.AtMillis = pick[uint64](w, 0, 0, 7000)
 	}
 	switch {
 	case w.hasSince(fsm.CodeRules7, "rollbacks", 15) && w.chance(20):
-		w.apply(ask, report(t, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndRepeated}))
+		w.apply(ask, report(t, model.Update{Kind: model.UpdateDeclined, Cause: model.EndRepeated}))
 	case w.has("machines down", 60) && w.chance(30):
-		w.apply(endTarget(t, pick(w, saltpeter.Unreachable, saltpeter.Unreachable, saltpeter.Unreachable,
-			saltpeter.Unreachable, saltpeter.NotStarted, saltpeter.Unmatched)))
+		w.apply(endTarget(t, pick(w, model.Unreachable, model.Unreachable, model.Unreachable,
+			model.Unreachable, model.NotStarted, model.Unmatched)))
 		if w.chance(10) {
 			w.apply(ask)
 		}
 	case w.chance(3):
-		w.apply(&fsm.RefuseLock{Refusal: saltpeter.LockRefusal{Sight: wrapper, Ref: t.Ref, Text: "held"}})
+		w.apply(&fsm.RefuseLock{Refusal: model.LockRefusal{Sight: wrapper, Ref: t.Ref, Text: "held"}})
 	case w.chance(4): // two hosts have the same name
 		second := *ask
-		second.Ask.Nonce, second.Ask.Sight.BootID = saltpeter.Nonce{2}, "other"
+		second.Ask.Nonce, second.Ask.Sight.BootID = model.Nonce{2}, "other"
 		w.apply(ask, ask, &second)
 	case w.chance(8):
 		w.apply(ask)
 	case w.chance(45) && !w.runsFunction(t):
 		w.apply(ask, report(t, started, w.result(t)))
 	default:
-		w.apply(ask, report(t, append([]saltpeter.Update{started}, w.firstOutput(t)...)...))
+		w.apply(ask, report(t, append([]model.Update{started}, w.firstOutput(t)...)...))
 	}
 }
 
-func (w *world) continueCommand(t saltpeter.Target) {
+func (w *world) continueCommand(t model.Target) {
 	switch {
 	case w.has("lost machines", 45) && !t.State.Final() && w.chance(35):
-		w.apply(endTarget(t, saltpeter.Lost))
+		w.apply(endTarget(t, model.Lost))
 	case w.has("reboots", 40) && w.maxCode >= fsm.CodeRules3 && w.chance(25):
-		w.apply(endTarget(t, saltpeter.Failed))
+		w.apply(endTarget(t, model.Failed))
 	case t.Back && w.chance(30): // silent again
 		w.apply(endTarget(t, t.State))
 	case t.State.Final() && w.chance(40):
-		w.apply(report(t, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+		w.apply(report(t, model.Update{Kind: model.UpdateStarted}))
 	case w.chance(8):
 		w.apply(report(t, pick(w,
-			saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout},
-			saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "remark"},
-			saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: pick(w, saltpeter.EndExit, saltpeter.EndKill)},
-			saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: t.NextSeq, Covers: 2, Skipped: 7},
-			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: t.NextSeq + 1},
-			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: t.NextSeq, Data: make([]byte, 30)},
+			model.Update{Kind: model.UpdateSoftTimeout},
+			model.Update{Kind: model.UpdateRemark, Text: "remark"},
+			model.Update{Kind: model.UpdateDeclined, Cause: pick(w, model.EndExit, model.EndKill)},
+			model.Update{Kind: model.UpdateSkip, Seq: t.NextSeq, Covers: 2, Skipped: 7},
+			model.Update{Kind: model.UpdateOutput, Seq: t.NextSeq + 1},
+			model.Update{Kind: model.UpdateOutput, Seq: t.NextSeq, Data: make([]byte, 30)},
 		)))
 	default:
 		w.apply(report(t, w.result(t)))
 	}
 }
 
-func (w *world) result(t saltpeter.Target) saltpeter.Update {
-	result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: max(t.NextSeq, 1)}
+func (w *world) result(t model.Target) model.Update {
+	result := model.Update{Kind: model.UpdateResult, Seq: max(t.NextSeq, 1)}
 	if w.hasSince(fsm.CodeRules7, "durations", 50) {
 		result.AtMillis = pick[uint64](w, 10, 3000, 20_000)
 	}
 	switch {
 	case t.Killing && w.chance(80):
-		result.Code, result.Cause = 143, saltpeter.EndKill
+		result.Code, result.Cause = 143, model.EndKill
 	case w.chance(15) || w.has("many failures", 50) && w.chance(30) || w.runsFunction(t) && w.chance(60):
-		result.Code, result.Cause = 1, pick(w, saltpeter.EndExit, saltpeter.EndExit, saltpeter.EndTimeout)
+		result.Code, result.Cause = 1, pick(w, model.EndExit, model.EndExit, model.EndTimeout)
 	}
 	return result
 }
 
-func report(t saltpeter.Target, updates ...saltpeter.Update) fsm.Command {
-	return &fsm.Report{Reports: []saltpeter.Report{{Ref: t.Ref, Nonce: t.Nonce, Updates: updates}}}
+func report(t model.Target, updates ...model.Update) fsm.Command {
+	return &fsm.Report{Reports: []model.Report{{Ref: t.Ref, Nonce: t.Nonce, Updates: updates}}}
 }
 
-func endTarget(t saltpeter.Target, state saltpeter.TargetState) fsm.Command {
-	end := saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State, State: state, Text: "silent"}
-	return &fsm.EndTargets{Run: t.Ref.Run, Ends: []saltpeter.TargetEnd{end}}
+func endTarget(t model.Target, state model.TargetState) fsm.Command {
+	end := model.TargetEnd{Target: t.Ref.Target, From: t.State, State: state, Text: "silent"}
+	return &fsm.EndTargets{Run: t.Ref.Run, Ends: []model.TargetEnd{end}}
 }

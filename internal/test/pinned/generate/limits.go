@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // exceedLimits fills the bounded lists of the state, which a short random log never does.
 func (w *world) exceedLimits() {
-	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
+	w.apply(&fsm.LiftWindow{Scope: model.ScopeAll})
 	w.editManyJobs()
 	w.failOnManyMachines()
 	w.repeatManyCommands()
@@ -26,7 +26,7 @@ func (w *world) exceedLimits() {
 func (w *world) editManyJobs() {
 	for revision := range 2 {
 		written := map[string]int{strings.Repeat("a", 64): revision, strings.Repeat("a", 65): revision}
-		var jobs []*saltpeter.Job
+		var jobs []*model.Job
 		for i := range 25 {
 			written[fmt.Sprint("key", i)] = revision
 			job := newJob(fmt.Sprintf("j%02d", i))
@@ -35,22 +35,22 @@ func (w *world) editManyJobs() {
 			job.Written = must(json.Marshal(written))
 			jobs = append(jobs, job)
 		}
-		w.activateJobs(&fsm.ApplyConfig{}, saltpeter.DefaultSettings(), jobs)
+		w.activateJobs(&fsm.ApplyConfig{}, model.DefaultSettings(), jobs)
 	}
 }
 
 func (w *world) failOnManyMachines() {
-	started, _ := w.apply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j00", Key: "many"}}).(fsm.RunStarted)
+	started, _ := w.apply(&fsm.StartRun{Request: model.StartRequest{Job: "j00", Key: "many"}}).(fsm.RunStarted)
 	targets := &fsm.SetTargets{Run: started.Run, Attempt: "1", Last: true}
 	ends := &fsm.EndTargets{Run: started.Run}
 	for i := range uint32(25) {
 		targets.Machines = append(targets.Machines, fmt.Sprint("x", i))
 		ends.Ends = append(ends.Ends,
-			saltpeter.TargetEnd{Target: i, From: saltpeter.Launched, State: saltpeter.Unreachable})
+			model.TargetEnd{Target: i, From: model.Launched, State: model.Unreachable})
 	}
 	report := &fsm.ReportProblems{Jobs: []fsm.JobReport{{Job: "j00"}}}
 	w.apply(targets, &fsm.LaunchBatch{Run: started.Run}, ends, report)
-	w.activateJobs(&fsm.ApplyConfig{}, saltpeter.DefaultSettings(), nil)
+	w.activateJobs(&fsm.ApplyConfig{}, model.DefaultSettings(), nil)
 	w.apply(report)
 }
 
@@ -62,7 +62,7 @@ func (w *world) repeatManyCommands() {
 	for i := range 1100 {
 		var command fsm.Command = &fsm.SetLaunchKey{Key: "k1"}
 		if i >= 1000 {
-			window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m9", Reason: strings.Repeat("r", 950+i)}
+			window := model.Window{Scope: model.ScopeMachine, Name: "m9", Reason: strings.Repeat("r", 950+i)}
 			command = &fsm.SetWindow{Window: window}
 		}
 		requests = append(requests, request{fsm.Envelope{CommandID: uint64(firstID + i)}, command})

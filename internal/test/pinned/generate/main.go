@@ -13,10 +13,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/since"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/since"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/test/pinned"
 )
@@ -152,12 +152,12 @@ func (w *world) chance(percent int) bool { return w.random.IntN(100) < percent }
 func (w *world) newID() string { return strconv.Itoa(len(w.entries)) }
 
 // pickRun returns one of the newest runs, or an empty run if it was deleted.
-func (w *world) pickRun() *saltpeter.Run {
+func (w *world) pickRun() *model.Run {
 	view := w.store.View()
 	if r, ok := view.Run(view.NextRunNumber() - pick[uint64](w, 1, 1, 2, 3)); ok {
 		return r
 	}
-	return &saltpeter.Run{}
+	return &model.Run{}
 }
 
 func pick[T any](w *world, choices ...T) T { return choices[w.random.IntN(len(choices))] }

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
 )
 
 // operate does something that operators do, or some housekeeping.
@@ -45,7 +45,7 @@ func (w *world) operate() {
 }
 
 func (w *world) startManually() {
-	request := saltpeter.StartRequest{
+	request := model.StartRequest{
 		Job: pick(w, "a", "a", "a", "a", "a", "b"), Key: pick(w, w.newID(), w.newID(), w.newID(), "shared"),
 		Machines: pick(w, nil, nil, machines[:1], machines[1:2], machines[:2]),
 	}
@@ -64,7 +64,7 @@ func (w *world) startManually() {
 	case request.At != 0 && w.chance(15):
 		w.applyAsUser(&fsm.CancelPlannedStart{ID: started.RunID})
 	case request.At != 0 && w.chance(20):
-		token := saltpeter.Token{Name: "ann", Role: saltpeter.Role(1), Hash: pick(w, callers[:2]...).TokenHash}
+		token := model.Token{Name: "ann", Role: model.Role(1), Hash: pick(w, callers[:2]...).TokenHash}
 		w.apply(&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: token.Hash, KeepStarts: w.chance(20)})
 	case w.chance(10):
 		request.Note = pick(w, "", "same key")
@@ -74,12 +74,12 @@ func (w *world) startManually() {
 
 func (w *world) changeWindow() {
 	window := pick(w,
-		saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"},
-		saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m2"},
-		saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m*", Pattern: true},
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: pick(w, "a", "a", "b")},
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: pick(w, "a", "a", "b"), Pause: true},
-		pick(w, saltpeter.Window{Scope: saltpeter.ScopeAll}, saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}),
+		model.Window{Scope: model.ScopeMachine, Name: "m1"},
+		model.Window{Scope: model.ScopeMachine, Name: "m2"},
+		model.Window{Scope: model.ScopeMachine, Name: "m*", Pattern: true},
+		model.Window{Scope: model.ScopeJob, Name: pick(w, "a", "a", "b")},
+		model.Window{Scope: model.ScopeJob, Name: pick(w, "a", "a", "b"), Pause: true},
+		pick(w, model.Window{Scope: model.ScopeAll}, model.Window{Scope: model.ScopeGroup, Name: "g"}),
 	)
 	window.UntilMillis = w.now + pick[int64](w, 15_000, 40_000)
 	switch n := w.random.IntN(100); {
@@ -89,9 +89,9 @@ func (w *world) changeWindow() {
 		if w.chance(50) {
 			window.Planned, window.FromMillis = true, w.now+5000
 		}
-		w.applyAsUser(&fsm.SetWindows{Windows: []saltpeter.Window{window}})
+		w.applyAsUser(&fsm.SetWindows{Windows: []model.Window{window}})
 	case n < 82:
-		files := saltpeter.FileMaintenance{Machines: []string{"m[13]"}, Jobs: []string{"b"}}
+		files := model.FileMaintenance{Machines: []string{"m[13]"}, Jobs: []string{"b"}}
 		w.apply(pick(w, &fsm.MaintainFiles{On: files}, &fsm.MaintainFiles{Off: files}))
 	default:
 		window = pick(w, append(slices.Clone(w.store.View().Windows()), window)...)
@@ -154,7 +154,7 @@ func (w *world) newForeignBackup() []fsm.RestorePart {
 func (w *world) recover() {
 	begin := &fsm.BeginEpoch{Epoch: w.store.View().Epoch() + 1, Reason: "recovered"}
 	w.applyRequests(request{fsm.Envelope{Actor: "saltpeter recover", Origin: pick(w, "node a", "node b")}, begin})
-	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
+	w.apply(&fsm.LiftWindow{Scope: model.ScopeAll})
 }
 
 // restoreNewerBackup restores a backup of a copy of the cluster that has run for longer.
@@ -188,25 +188,25 @@ func (w *world) restore(parts []fsm.RestorePart) {
 		w.apply(&part)
 	}
 	w.apply(&fsm.Restore{ID: id, Parts: len(parts), Foreign: w.features["foreign backups"]})
-	w.apply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
+	w.apply(&fsm.LiftWindow{Scope: model.ScopeAll})
 }
 
 func (w *world) applyRareCommand() {
-	exec := newJob(saltpeter.ExecJob)
+	exec := newJob(model.ExecJob)
 	exec.OneOff, exec.AllowOverlap = true, true
 	runExec := &fsm.RunCommand{
-		Definition: must(exec.Encode()), Request: saltpeter.StartRequest{Job: exec.Name, Key: w.newID()},
+		Definition: must(exec.Encode()), Request: model.StartRequest{Job: exec.Name, Key: w.newID()},
 	}
-	token := saltpeter.Token{Name: "ann", Role: saltpeter.Role(1), Hash: saltpeter.Digest{1}}
-	alerts := []saltpeter.Alert{{Kind: saltpeter.AlertSalt}, {Kind: saltpeter.AlertMaintenance, Name: "m1"}}
+	token := model.Token{Name: "ann", Role: model.Role(1), Hash: model.Digest{1}}
+	alerts := []model.Alert{{Kind: model.AlertSalt}, {Kind: model.AlertMaintenance, Name: "m1"}}
 	if w.maxCode >= fsm.CodeRules5 && w.chance(50) {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertChannel, Name: "ops"})
+		alerts = append(alerts, model.Alert{Kind: model.AlertChannel, Name: "ops"})
 	}
 	if w.maxCode >= fsm.CodeRules7 && w.chance(50) {
 		alerts[1].Channels = []string{"pager"}
 	}
 	if w.maxCode >= fsm.CodeRules9 && w.chance(50) {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertVoters})
+		alerts = append(alerts, model.Alert{Kind: model.AlertVoters})
 	}
 	var host string
 	if w.maxCode >= fsm.CodeRules8 && w.chance(70) {
@@ -226,16 +226,16 @@ func (w *world) applyRareCommand() {
 		},
 		[]fsm.Command{
 			&fsm.BeginEpoch{Epoch: w.store.View().Epoch() + 1, Reason: "recovered"},
-			&fsm.LiftWindow{Scope: saltpeter.ScopeAll},
+			&fsm.LiftWindow{Scope: model.ScopeAll},
 		},
 		[]fsm.Command{&fsm.SetAlerts{Alerts: alerts[w.random.IntN(3):]}},
 		[]fsm.Command{&fsm.PullMarks{To: w.now/1000 - 20}},
-		[]fsm.Command{&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: saltpeter.Digest{pick[byte](w, 1, 2)}}},
+		[]fsm.Command{&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: model.Digest{pick[byte](w, 1, 2)}}},
 		[]fsm.Command{pick[fsm.Command](w,
 			&fsm.SetNode{Node: fsm.NodeRecord{ID: "n", Name: "n", Version: pick(w, "1", "2"), Host: host}},
 			&fsm.ForgetNode{ID: "n"},
 			&fsm.SetLaunchKey{Key: pick(w, "k1", "k2")},
-			&fsm.MoveReader{Reader: saltpeter.FeedReader{Name: "notify:ops", Next: w.store.View().NextEventSeq()}},
+			&fsm.MoveReader{Reader: model.FeedReader{Name: "notify:ops", Next: w.store.View().NextEventSeq()}},
 		)},
 	)...)
 }

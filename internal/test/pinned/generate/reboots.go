@@ -3,13 +3,13 @@ package main
 import (
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // addReboot gives the job the key "reboot", and removes the keys that the configuration refuses with it.
-func addReboot(w *world, j *saltpeter.Job) {
-	j.Reboot = &saltpeter.Reboot{
+func addReboot(w *world, j *model.Job) {
+	j.Reboot = &model.Reboot{
 		If: pick(w, "", "needed"), Command: "go down", Check: pick(w, "", "healthy"), Timeout: time.Minute,
 	}
 	j.Batch.Size = pick(w, 1, 2)
@@ -21,31 +21,31 @@ func addReboot(w *world, j *saltpeter.Job) {
 	j.UseWrapper = true
 	j.AllowOverlap = false
 	j.Overlap = ""
-	if j.Queue == saltpeter.QueueReplace {
+	if j.Queue == model.QueueReplace {
 		j.Queue = ""
 	}
 }
 
 // advanceReboot lets a machine ask for the next step of its reboot, report on a step, or fall silent.
-func (w *world) advanceReboot(t saltpeter.Target) {
-	awaitsReboot := t.Reboot.Step == saltpeter.StepReboot && t.Reboot.State == saltpeter.Waiting
+func (w *world) advanceReboot(t model.Target) {
+	awaitsReboot := t.Reboot.Step == model.StepReboot && t.Reboot.State == model.Waiting
 	switch {
 	case awaitsReboot && w.hasSince(fsm.CodeRules8, "interrupted commands", 40) && w.chance(50):
 		w.interruptCommand(t)
-	case t.Reboot.Step >= saltpeter.StepBoot && w.hasSince(fsm.CodeRules8, "late maintenance", 40) && w.chance(50):
+	case t.Reboot.Step >= model.StepBoot && w.hasSince(fsm.CodeRules8, "late maintenance", 40) && w.chance(50):
 		w.stopRollout(t.Ref.Run)
 		w.requestStep(t)
 	case w.chance(8):
-		end := saltpeter.TargetEnd{
-			Target: t.Ref.Target, From: t.State, State: pick(w, saltpeter.Lost, saltpeter.Failed), Text: "silent",
-			Step: pick(w, t.Reboot.Step, t.Reboot.Step, saltpeter.StepIf),
+		end := model.TargetEnd{
+			Target: t.Ref.Target, From: t.State, State: pick(w, model.Lost, model.Failed), Text: "silent",
+			Step: pick(w, t.Reboot.Step, t.Reboot.Step, model.StepIf),
 		}
-		w.apply(&fsm.EndTargets{Run: t.Ref.Run, Ends: []saltpeter.TargetEnd{end}})
+		w.apply(&fsm.EndTargets{Run: t.Ref.Run, Ends: []model.TargetEnd{end}})
 	case w.chance(12):
 		w.tick("d")
 	case w.chance(10):
 		pick(w, w.changeWindow, w.changeWindow, w.configure, func() { w.applyAsUser(&fsm.Kill{Run: t.Ref.Run}) })()
-	case t.Reboot.State == saltpeter.Waiting || w.chance(15):
+	case t.Reboot.State == model.Waiting || w.chance(15):
 		w.requestStep(t)
 	default:
 		w.finishStep(t)
@@ -53,19 +53,19 @@ func (w *world) advanceReboot(t saltpeter.Target) {
 }
 
 // interruptCommand starts job "d" on the target's machine, asks for the reboot, and then lets that job's command end.
-func (w *world) interruptCommand(rebooting saltpeter.Target) {
-	request := saltpeter.StartRequest{Job: "d", Key: w.newID(), Machines: []string{rebooting.Machine}}
+func (w *world) interruptCommand(rebooting model.Target) {
+	request := model.StartRequest{Job: "d", Key: w.newID(), Machines: []string{rebooting.Machine}}
 	started, _ := w.apply(&fsm.StartRun{Request: request}).(fsm.RunStarted)
 	w.advanceRun(started.Run) // sets the targets
 	w.advanceRun(started.Run) // launches them
 
-	w.store.View().TargetsOf(started.Run, 0, func(t saltpeter.Target) bool {
-		t.Nonce = saltpeter.Nonce{1}
-		wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
-		ask := &fsm.StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
-		w.apply(ask, report(t, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+	w.store.View().TargetsOf(started.Run, 0, func(t model.Target) bool {
+		t.Nonce = model.Nonce{1}
+		wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
+		ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
+		w.apply(ask, report(t, model.Update{Kind: model.UpdateStarted}))
 		w.requestStep(rebooting)
-		w.apply(report(t, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: pick(w, 0, 143, 143)}))
+		w.apply(report(t, model.Update{Kind: model.UpdateResult, Seq: 1, Code: pick(w, 0, 143, 143)}))
 		return true
 	})
 }
@@ -77,37 +77,37 @@ func (w *world) stopRollout(num uint64) {
 		return
 	}
 	window := pick(w,
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job},
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job},
-		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: r.Job, Pause: true},
-		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"},
+		model.Window{Scope: model.ScopeJob, Name: r.Job},
+		model.Window{Scope: model.ScopeJob, Name: r.Job},
+		model.Window{Scope: model.ScopeJob, Name: r.Job, Pause: true},
+		model.Window{Scope: model.ScopeGroup, Name: "g"},
 	)
 	window.UntilMillis = w.now + pick[int64](w, 5000, 15_000)
 	w.now += 100
 	w.applyAsUser(&fsm.SetWindow{Window: window})
 }
 
-func (w *world) requestStep(t saltpeter.Target) {
-	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
-	if t.Reboot.Step >= saltpeter.StepBoot || w.chance(8) {
+func (w *world) requestStep(t model.Target) {
+	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b", InitStart: "1"}
+	if t.Reboot.Step >= model.StepBoot || w.chance(8) {
 		wrapper.BootID = pick(w, "b", "next")
-		wrapper.InitStart = pick(w, "1", "2", saltpeter.UnknownInitStart)
+		wrapper.InitStart = pick(w, "1", "2", model.UnknownInitStart)
 	}
-	nonce := saltpeter.Nonce{3, byte(len(w.entries))}
-	ask := &fsm.StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}}
+	nonce := model.Nonce{3, byte(len(w.entries))}
+	ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: nonce, Ask: 1}}
 	w.apply(pick(w, []fsm.Command{ask}, []fsm.Command{ask, ask})...)
 }
 
-func (w *world) finishStep(t saltpeter.Target) {
+func (w *world) finishStep(t model.Target) {
 	if w.chance(12) {
-		cause := pick(w, saltpeter.EndExit, saltpeter.EndRepeated)
-		w.apply(report(t, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: cause, Text: "declined"}))
+		cause := pick(w, model.EndExit, model.EndRepeated)
+		w.apply(report(t, model.Update{Kind: model.UpdateDeclined, Cause: cause, Text: "declined"}))
 		return
 	}
 	seq := t.NextSeq - t.Reboot.SeqOffset
 	w.apply(report(t,
-		saltpeter.Update{Kind: saltpeter.UpdateStarted},
-		saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("step")},
-		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq + 1, Code: pick(w, 0, 0, 0, 0, 0, 1, 126, 127)},
+		model.Update{Kind: model.UpdateStarted},
+		model.Update{Kind: model.UpdateOutput, Seq: seq, Data: []byte("step")},
+		model.Update{Kind: model.UpdateResult, Seq: seq + 1, Code: pick(w, 0, 0, 0, 0, 0, 1, 126, 127)},
 	))
 }

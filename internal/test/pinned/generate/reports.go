@@ -4,9 +4,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // reportProblems sends the reports that are due. Pacing can change without new rules, so some leaders report at random.
@@ -39,22 +39,22 @@ var saltStateLines = []string{
 }
 
 // firstOutput returns the updates with which a target's output begins. A state job's lines are cut at random.
-func (w *world) firstOutput(t saltpeter.Target) []saltpeter.Update {
+func (w *world) firstOutput(t model.Target) []model.Update {
 	if !w.runsFunction(t) {
-		return []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")}}
+		return []model.Update{{Kind: model.UpdateOutput, Seq: 1, Data: []byte("hello")}}
 	}
 	var text []byte
 	for range pick(w, 1, 2, 4) {
 		text = append(text, pick(w, pick(w, saltStateLines[:3], saltStateLines)...)+"\n"...)
 	}
 	cut := 1 + w.random.IntN(len(text)-1)
-	return []saltpeter.Update{
-		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: text[:cut]},
-		{Kind: saltpeter.UpdateOutput, Seq: 2, Data: text[cut:]},
+	return []model.Update{
+		{Kind: model.UpdateOutput, Seq: 1, Data: text[:cut]},
+		{Kind: model.UpdateOutput, Seq: 2, Data: text[cut:]},
 	}
 }
 
-func (w *world) runsFunction(t saltpeter.Target) bool {
+func (w *world) runsFunction(t model.Target) bool {
 	r, _ := w.store.View().Run(t.Ref.Run)
 	job, _ := w.store.View().Definition(r.Digest)
 	return job.Function != ""

@@ -11,13 +11,13 @@ import (
 	"io"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/cronexpr"
+	"github.com/syscollective/saltpeter/internal/storage/backup"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 const (
@@ -85,7 +85,7 @@ func (s *simulation) activateConfig(files *config.Result) error {
 			return fmt.Errorf("encode job %s: %w", job.Name, err)
 		}
 		definitions.Encoded = append(definitions.Encoded, encoded)
-		revision.Jobs = append(revision.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
+		revision.Jobs = append(revision.Jobs, model.JobDigest{Name: job.Name, Digest: model.DigestOf(encoded)})
 	}
 
 	const actor = "n1" // a node's name
@@ -93,7 +93,7 @@ func (s *simulation) activateConfig(files *config.Result) error {
 }
 
 // scheduleTicks makes the simulation start a run of the job at each of its scheduled times (ticks).
-func (s *simulation) scheduleTicks(job *saltpeter.Job) {
+func (s *simulation) scheduleTicks(job *model.Job) {
 	schedule := cronexpr.CompileCached(&job.Schedule)
 	tick, ok := schedule.NextUnix(s.now.Unix()) // s.now is still the start of the history
 	if !ok {
@@ -109,9 +109,9 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 
 	status, _ := s.store.View().Job(job.Name)
 	for ; ok && tick < s.end.Unix(); tick, ok = schedule.NextUnix(tick) {
-		claim := saltpeter.Claim{Job: job.Name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseTick}
+		claim := model.Claim{Job: job.Name, Digest: status.Digest, Tick: tick, Cause: model.CauseTick}
 		s.scheduleAt(time.Unix(tick, 0), func() error {
-			return s.apply(leaderActor, &fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
+			return s.apply(leaderActor, &fsm.ClaimRuns{Claims: []model.Claim{claim}})
 		})
 	}
 }
@@ -123,16 +123,16 @@ func (s *simulation) applyAction(action sample.UserAction) error {
 	switch {
 	case action.Exec != nil:
 		job := *action.Exec
-		job.Name = saltpeter.ExecJob
-		job.Group = saltpeter.ExecJob
+		job.Name = model.ExecJob
+		job.Group = model.ExecJob
 		job.OneOff = true
 		job.UseWrapper = true
-		job.OutputLimit = saltpeter.DefaultSettings().OutputLimit
+		job.OutputLimit = model.DefaultSettings().OutputLimit
 		encoded, err := job.Encode()
 		if err != nil {
 			return fmt.Errorf("encode a one-off command: %w", err)
 		}
-		return s.apply(action.Person, &fsm.RunCommand{Definition: encoded, Request: saltpeter.StartRequest{Key: key}})
+		return s.apply(action.Person, &fsm.RunCommand{Definition: encoded, Request: model.StartRequest{Key: key}})
 	case action.Start != nil:
 		request := *action.Start
 		request.Key = key
@@ -140,7 +140,7 @@ func (s *simulation) applyAction(action sample.UserAction) error {
 	case action.Window != nil && action.Window.Pause:
 		return s.apply(action.Person, &fsm.SetWindow{Window: *action.Window})
 	case action.Window != nil: // maintenance; unlike SetWindow, SetWindows can also plan it for later
-		return s.apply(action.Person, &fsm.SetWindows{Windows: []saltpeter.Window{*action.Window}})
+		return s.apply(action.Person, &fsm.SetWindows{Windows: []model.Window{*action.Window}})
 	default:
 		return s.apply(action.Person, &fsm.MarkKnown{Job: action.KnownJob, Remark: action.Remark})
 	}

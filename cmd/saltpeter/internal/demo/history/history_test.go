@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/zones"
+	"github.com/syscollective/saltpeter/internal/storage/outlog"
 )
 
 // playSample returns the state after the sample history that ends at the given local time.
@@ -55,10 +55,10 @@ func TestHistoryEndsInTheSameStateAtAnyTime(t *testing.T) {
 				t.Errorf("unfinished runs = %d, next retry = %d; want none", view.UnfinishedCount(), nextRetry)
 			}
 			var failing []string
-			view.Jobs("", func(job saltpeter.JobStatus) bool {
+			view.Jobs("", func(job model.JobStatus) bool {
 				if job.LastEnd == nil {
 					t.Errorf("%s has never run", job.Job.Name)
-				} else if job.LastEnd.State != saltpeter.RunOK {
+				} else if job.LastEnd.State != model.RunOK {
 					failing = append(failing, job.Job.Name)
 				}
 				return true
@@ -80,32 +80,32 @@ func TestHistoryEndsInTheSameStateAtAnyTime(t *testing.T) {
 
 func assertHasKindsOfRuns(t *testing.T, view *fsm.View) {
 	t.Helper()
-	var runs []*saltpeter.Run
-	view.Runs(0, func(r *saltpeter.Run) bool {
+	var runs []*model.Run
+	view.Runs(0, func(r *model.Run) bool {
 		runs = append(runs, new(*r))
 		return true
 	})
-	for kind, matches := range map[string]func(*saltpeter.Run) bool{
-		"successful retry": func(r *saltpeter.Run) bool {
-			return r.Cause == saltpeter.CauseRetry && r.State == saltpeter.RunOK
+	for kind, matches := range map[string]func(*model.Run) bool{
+		"successful retry": func(r *model.Run) bool {
+			return r.Cause == model.CauseRetry && r.State == model.RunOK
 		},
-		"one-off command": func(r *saltpeter.Run) bool {
-			return r.Cause == saltpeter.CauseExec && r.State == saltpeter.RunOK
+		"one-off command": func(r *model.Run) bool {
+			return r.Cause == model.CauseExec && r.State == model.RunOK
 		},
-		"end of a chain": func(r *saltpeter.Run) bool {
-			return r.Job == "send-sales-report" && r.Cause == saltpeter.CauseAfter
+		"end of a chain": func(r *model.Run) bool {
+			return r.Job == "send-sales-report" && r.Cause == model.CauseAfter
 		},
-		"complete rollout": func(r *saltpeter.Run) bool {
-			return r.Parameters["VERSION"] != "" && len(r.Batches) == 3 && r.State == saltpeter.RunOK
+		"complete rollout": func(r *model.Run) bool {
+			return r.Parameters["VERSION"] != "" && len(r.Batches) == 3 && r.State == model.RunOK
 		},
-		"patch night": func(r *saltpeter.Run) bool {
+		"patch night": func(r *model.Run) bool {
 			last, _ := view.FindTarget(r.Num, "web-06")
-			return r.Job == "patch-rest" && r.State == saltpeter.RunOK && last.EndReason == saltpeter.ReasonRebooted
+			return r.Job == "patch-rest" && r.State == model.RunOK && last.EndReason == model.ReasonRebooted
 		},
-		"stopped rollout": func(r *saltpeter.Run) bool {
-			return r.Job == "deploy-shop" && r.Counts[saltpeter.NotStarted] == 4
+		"stopped rollout": func(r *model.Run) bool {
+			return r.Job == "deploy-shop" && r.Counts[model.NotStarted] == 4
 		},
-		"wait for a resource": func(r *saltpeter.Run) bool {
+		"wait for a resource": func(r *model.Run) bool {
 			return r.Job == "backup-uploads" && r.StartedMillis-r.ClaimedMillis > time.Minute.Milliseconds()
 		},
 	} {

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/match"
-	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/salt/match"
+	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 )
 
 // This file simulates the life of a run. In a real cluster, the leader chooses the run's machines (its targets) and
@@ -26,7 +26,7 @@ func (s *simulation) advanceRuns() error {
 	view := s.store.View()
 	for run := range view.Unfinished {
 		job, _ := view.Definition(run.Digest)
-		if run.State == saltpeter.RunClaimed { // the run is new, and has no machines yet
+		if run.State == model.RunClaimed { // the run is new, and has no machines yet
 			if err := s.setTargets(run, job); err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ func (s *simulation) advanceRuns() error {
 	return nil
 }
 
-func (s *simulation) setTargets(run *saltpeter.Run, job *saltpeter.Job) error {
+func (s *simulation) setTargets(run *model.Run, job *model.Job) error {
 	machines := run.Machines
 	if len(machines) == 0 {
 		matched, err := match.Machines(s.store.View().Settings().LocalMinions, job.TargetType, job.Targets)
@@ -59,17 +59,17 @@ func (s *simulation) setTargets(run *saltpeter.Run, job *saltpeter.Job) error {
 }
 
 // launchNextBatch starts the run's next machines, unless they have to wait for the previous batch or for a resource.
-func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
+func (s *simulation) launchNextBatch(num uint64, job *model.Job) error {
 	view := s.store.View()
 	run, _ := view.Run(num)
 
 	// A batch may start once the previous one has ended, which leaves only waiting machines. A job that uses a shared
 	// resource needs a free slot of that resource instead.
-	mayLaunch := run.Counts.Unfinished() == int(run.Counts[saltpeter.Waiting])
+	mayLaunch := run.Counts.Unfinished() == int(run.Counts[model.Waiting])
 	if len(job.Uses) > 0 {
 		mayLaunch = view.FindsPlace(num)
 	}
-	if run.State != saltpeter.RunRunning || !mayLaunch {
+	if run.State != model.RunRunning || !mayLaunch {
 		return nil
 	}
 
@@ -82,7 +82,7 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 		return nil
 	}
 	for i := range launched.Launch.Machines {
-		if err := s.startCommand(launched.Launch, i, *job, saltpeter.StepCommand); err != nil {
+		if err := s.startCommand(launched.Launch, i, *job, model.StepCommand); err != nil {
 			return err
 		}
 	}
@@ -91,20 +91,20 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 
 // startCommand simulates the job's command, or a step of its reboot, on launch.Machines[i]. The command starts now. Its
 // output and result are reported together, at the simulated time when it ends.
-func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job saltpeter.Job, step saltpeter.RebootStep) error {
+func (s *simulation) startCommand(launch *model.Launch, i int, job model.Job, step model.RebootStep) error {
 	initStart := "1"
-	if step == saltpeter.StepBoot { // the machine is back
+	if step == model.StepBoot { // the machine is back
 		initStart = "2"
-		step = saltpeter.StepCheck
+		step = model.StepCheck
 	}
-	if step != saltpeter.StepCommand {
+	if step != model.StepCommand {
 		job.Command = job.Reboot.CommandOf(step)
 	}
-	wrapperNonce := saltpeter.Nonce{1, byte(step)} // each step has its own wrapper
+	wrapperNonce := model.Nonce{1, byte(step)} // each step has its own wrapper
 	machine := launch.Machines[i]
-	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
-	report := func(updates ...saltpeter.Update) *fsm.Report {
-		return &fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: wrapperNonce, Updates: updates}}}
+	ref := model.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
+	report := func(updates ...model.Update) *fsm.Report {
+		return &fsm.Report{Reports: []model.Report{{Ref: ref, Nonce: wrapperNonce, Updates: updates}}}
 	}
 
 	// Schedule the end of the command, and then the run's retry or the next step of a reboot.
@@ -119,7 +119,7 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job saltpeter
 		}
 		if target, _ := s.store.View().Target(ref); target.Reboot != nil {
 			due := s.now
-			if target.Reboot.Step == saltpeter.StepBoot {
+			if target.Reboot.Step == model.StepBoot {
 				due = due.Add(bootDuration)
 			}
 			s.scheduleAt(due, func() error { return s.startCommand(launch, i, job, target.Reboot.Step) })
@@ -128,12 +128,12 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job saltpeter
 	})
 
 	// Ask for permission to start, as a wrapper does, and report the start.
-	wrapper := saltpeter.WrapperInfo{
+	wrapper := model.WrapperInfo{
 		Launch: launch.ID, Machine: machine, BootID: "sample", InitStart: initStart, Host: machine,
 	}
 	const requestNumber = 1
-	request := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: requestNumber, Sight: wrapper}
-	started := report(saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	request := model.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: requestNumber, Sight: wrapper}
+	started := report(model.Update{Kind: model.UpdateStarted})
 	return s.apply(machine, &fsm.StartTarget{Ask: request}, started)
 }
 
@@ -146,7 +146,7 @@ func (s *simulation) startDueRetries() error {
 // simulateCommand returns the output, exit code and duration that a wrapper would report for the job's command. It uses
 // no shell, so the command may contain only plain words and variables such as $VERSION.
 func (s *simulation) simulateCommand(
-	job *saltpeter.Job, machine string, variables map[string]string,
+	job *model.Job, machine string, variables map[string]string,
 ) sample.ProgramResult {
 	unquoted := strings.ReplaceAll(job.Command, `"`, "")
 	words := strings.Fields(os.Expand(unquoted, func(name string) string { return variables[name] }))
@@ -168,15 +168,15 @@ func (s *simulation) simulateCommand(
 
 // toWrapperUpdates converts a simulated command's result to the messages that a wrapper would send: one per line of
 // output, and then one with the exit code.
-func toWrapperUpdates(result sample.ProgramResult) (updates []saltpeter.Update) {
-	add := func(offset time.Duration, update saltpeter.Update) {
+func toWrapperUpdates(result sample.ProgramResult) (updates []model.Update) {
+	add := func(offset time.Duration, update model.Update) {
 		update.Seq = uint64(len(updates) + 1)
 		update.AtMillis = uint64(offset.Milliseconds())
 		updates = append(updates, update)
 	}
 	for i, line := range result.Lines {
-		add(result.TimeUntilLine(i), saltpeter.Update{Kind: saltpeter.UpdateOutput, Data: []byte(line + "\n")})
+		add(result.TimeUntilLine(i), model.Update{Kind: model.UpdateOutput, Data: []byte(line + "\n")})
 	}
-	add(result.Duration, saltpeter.Update{Kind: saltpeter.UpdateResult, Code: result.ExitCode})
+	add(result.Duration, model.Update{Kind: model.UpdateResult, Code: result.ExitCode})
 	return updates
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/entry"
+	"github.com/syscollective/saltpeter/internal/storage/entry"
 )
 
 // term is the Raft term of every command in the simulated history.

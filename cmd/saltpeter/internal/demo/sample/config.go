@@ -13,7 +13,7 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/syscollective/saltpeter/internal/zones"
+	"github.com/syscollective/saltpeter/internal/model/zones"
 )
 
 //go:embed config/*.yaml

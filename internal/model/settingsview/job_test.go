@@ -1,0 +1,24 @@
+package settingsview
+
+import (
+	"testing"
+
+	"github.com/syscollective/saltpeter/internal/model"
+)
+
+func TestMaskJobKeepsOrderNamesAndDefaults(t *testing.T) {
+	for written, want := range map[string]string{
+		`{"z":1,"env":{"B":"x","SIZE":5,"A":{"k":["x"]}},"a":2}`: `{"z":1,"env":{"B":"***","SIZE":5,"A":"***"},"a":2}`,
+		`{"env": { "A" : "x\"}" } }`:                             `{"env": { "A" : "***" } }`,
+		`{"Env":["A=x"],"vars":{"A":1}}`:                         `{"Env":"***","vars":{"A":"***"}}`,
+		`{"environment":"production","env":null}`:                `{"environment":"production","env":null}`,
+		`{"command":"env: A=x","env":{}}`:                        `{"command":"env: A=x","env":{}}`,
+		`{"a":1,"env":{"A":"x`:                                   ``,
+		`{"a":1,,"env":{"A":"x"}}`:                               ``,
+	} {
+		job := &model.Job{Written: []byte(written), Parameters: map[string]string{"SIZE": ""}}
+		if got := MaskJob(job, nil).Written; string(got) != want || string(job.Written) != written {
+			t.Errorf("%s becomes %s, want %s", written, got, want)
+		}
+	}
+}
