@@ -5,9 +5,9 @@ go 1.27.0
 // Newer raft and memberlist need a go-metrics without the compat package that raft-boltdb imports.
 // Upgrade all three together, once raft-boltdb has a release that allows it.
 require (
-	github.com/adhocore/gronx v1.20.17 // a second parser for schedule fields; tests compare with it
-	github.com/chromedp/cdproto v0.162.8 // tests: Chromium's protocol
-	github.com/chromedp/chromedp v0.25.0 // tests: drives Chromium
+	github.com/adhocore/gronx v1.20.18 // a second parser for schedule fields; tests compare with it
+	github.com/chromedp/cdproto v0.162.11 // tests: Chromium's protocol
+	github.com/chromedp/chromedp v0.25.3 // tests: drives Chromium
 	github.com/coder/websocket v1.8.17 // between wrapper and gateway
 	github.com/coreos/go-oidc/v3 v3.22.0 // single sign-on: keys and signatures
 	github.com/coreos/go-systemd/v22 v22.8.0 // readiness and watchdog messages
@@ -29,7 +29,7 @@ require (
 	github.com/tidwall/btree v1.8.2 // maps that copy in O(1), for views and snapshots
 	github.com/wneessen/go-mail v0.8.2 // mail with STARTTLS and logins; net/smtp is frozen
 	github.com/yuin/goldmark v1.8.8 // parses the manual, which spctl help renders for terminals
-	github.com/zitadel/oidc/v3 v3.57.1 // tests: a certified OpenID provider
+	github.com/zitadel/oidc/v3 v3.57.3 // tests: a certified OpenID provider
 	go.etcd.io/bbolt v1.5.1 // the file format under raft-boltdb
 	go.yaml.in/yaml/v3 v3.0.6 // YAML with positions
 	golang.org/x/net v0.65.0 // tests: a name server
@@ -74,7 +74,7 @@ require (
 	github.com/muhlemmer/gu v0.3.1 // indirect
 	github.com/muhlemmer/httpforwarded v0.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
-	github.com/pandatix/go-abnf v0.5.5 // indirect
+	github.com/pandatix/go-abnf v0.6.0 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.75.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
