@@ -16,12 +16,14 @@ require (
 	github.com/fxamacker/cbor/v2 v2.10.0 // log entries, snapshots and node requests: compact, deterministic, strict
 	github.com/godbus/dbus/v5 v5.2.4 // asks systemd for a wrapper's scope, also without a bus
 	github.com/hashicorp/go-hclog v1.6.3 // raft's logger, adapted to slog
+	github.com/hashicorp/golang-lru/v2 v2.0.7 // caches of computed values
 	github.com/hashicorp/memberlist v0.6.0 // encrypted gossip, to find nodes that moved
 	github.com/hashicorp/raft v1.7.3 // consensus; cluster/DESIGN.md lists what we assume of it and of bbolt
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // Raft's log on disk
 	github.com/jedib0t/go-pretty/v6 v6.10.0 // spctl's tables, with wide characters
 	github.com/klauspost/compress v1.21.1 // tests: packs the releases' data; gzip's files are five times as large
 	github.com/prometheus/client_golang v1.25.0 // metrics
+	github.com/prometheus/procfs v0.23.0 // finds the zombies that a node inherits as PID 1
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
 	github.com/spf13/cobra v1.10.2 // spctl's command line
 	github.com/spf13/pflag v1.1.0 // flags
@@ -36,7 +38,7 @@ require (
 	golang.org/x/oauth2 v0.38.0 // single sign-on: code flow with PKCE
 	golang.org/x/sync v0.25.0 // errgroup, singleflight
 	golang.org/x/sys v0.51.0 // system calls
-	golang.org/x/text v0.45.0 // files in UTF-16 and other encodings
+	golang.org/x/text v0.45.0 // files in UTF-16
 	golang.org/x/time v0.16.0 // rate limits
 	mvdan.cc/sh/v3 v3.15.0 // parses the commands of jobs and crontabs, and env_file secrets
 	pgregory.net/rapid v1.3.0 // tests: properties
@@ -77,7 +79,6 @@ require (
 	github.com/pandatix/go-abnf v0.6.0 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.75.0 // indirect
-	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/rivo/uniseg v0.4.7 // indirect
 	github.com/rs/cors v1.12.0 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect

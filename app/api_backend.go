@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"time"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -20,7 +21,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/grep"
 	"github.com/syscollective/saltpeter/internal/text/plain"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 // The API server calls the methods in this file on whichever node received the request. Reads use that node's copy of
@@ -67,7 +67,7 @@ func (b apiBackend) Start(
 	ctx context.Context, actor model.Actor, req model.StartRequest,
 ) (*model.Run, error) {
 	// The idempotency key makes it safe to retry the request, for example after a leader change.
-	req.Key = cmp.Or(req.Key, uuid.New())
+	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (b apiBackend) Start(
 // PlanStart plans a manual run for a later time, and returns the ID that the run will have. Unlike Start, it also works
 // while no Salt master is available.
 func (b apiBackend) PlanStart(ctx context.Context, actor model.Actor, req model.StartRequest) (string, error) {
-	req.Key = cmp.Or(req.Key, uuid.New())
+	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, &fsm.StartRun{Request: req})
 	if err != nil {
 		return "", err
@@ -100,7 +100,7 @@ func (b apiBackend) CancelPlannedStart(ctx context.Context, actor model.Actor, i
 func (b apiBackend) Exec(
 	ctx context.Context, actor model.Actor, def model.Job, req model.StartRequest,
 ) (*model.Run, error) {
-	req.Key = cmp.Or(req.Key, uuid.New())
+	req.Key = cmp.Or(req.Key, uuid.NewV4().String())
 	if err := b.checkLauncherAvailable(ctx, actor, &req); err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -25,7 +26,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 // setUpNode creates a temporary directory with a configuration file and a cluster key, and returns it with settings for
@@ -122,7 +122,7 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	dir, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
-	editIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.New(), true })
+	editIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.NewV4().String(), true })
 	a.Close()
 	a = mustNew(t, node)
 	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"os"
 	"testing"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
-	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -49,8 +49,8 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	editIdentity(t, node.DataDir, func(id map[string]any) {
-		id["node_id"] = uuid.New()
-		id["cluster_id"] = uuid.New()
+		id["node_id"] = uuid.NewV4().String()
+		id["cluster_id"] = uuid.NewV4().String()
 		id["several"] = true
 		id["found"] = true
 	})

@@ -24,6 +24,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"uuid"
 
 	"github.com/coder/websocket"
 
@@ -38,7 +39,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/test/await"
 	"github.com/syscollective/saltpeter/internal/test/fields"
-	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -119,7 +119,7 @@ func TestNodeSetsEveryOption(t *testing.T) {
 	peers := []cluster.Peer{{ID: "a", Addr: ownAddr(6)}, {ID: "b", Addr: ownAddr(7)}}
 	var stateOptions fsm.Options
 	var clusterConfig cluster.Config
-	a, err := New(Options{Node: node, NodeID: "a", ClusterID: uuid.New(), Peers: peers, Seams: Hooks{
+	a, err := New(Options{Node: node, NodeID: "a", ClusterID: uuid.NewV4().String(), Peers: peers, Seams: Hooks{
 		Room:    func() (free, total uint64) { return 1 << 30, 2 << 30 },
 		Salt:    fleetMaster{salttest.NewFleet().NewMaster("n")},
 		Machine: func(o *fsm.Options) { stateOptions = *o },

@@ -1,53 +1,30 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
+	"golang.org/x/text/transform"
 )
 
-// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. It returns
-// text in any other encoding unchanged, even if that is not valid UTF-8.
-func convertToUTF8(data []byte) (string, error) {
-	begins := func(prefix string) bool { return bytes.HasPrefix(data, []byte(prefix)) }
-	// UTF-16 may lack a byte-order mark. YAML then expects the first character to be ASCII, so one of the first two
-	// bytes is zero.
-	beginsWithASCII16 := len(data) >= 2 && (data[0] == 0) != (data[1] == 0)
-
-	// With UseBOM, a mark overrides the byte order. UTF-32 comes first, because one of its marks begins like UTF-16's.
-	switch {
-	case begins("\x00\x00\xFE\xFF"), begins("\xFF\xFE\x00\x00"):
-		return decodeUTF(data, utf32.UTF32(utf32.BigEndian, utf32.UseBOM), 32)
-	case begins("\xFE\xFF"), beginsWithASCII16 && data[0] == 0:
-		return decodeUTF(data, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), 16)
-	case begins("\xFF\xFE"), beginsWithASCII16:
-		return decodeUTF(data, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), 16)
-	}
-	return strings.TrimPrefix(string(data), "\uFEFF"), nil
-}
-
-// decodeUTF converts text to UTF-8 from an encoding whose code units have the given number of bits.
-func decodeUTF(data []byte, from encoding.Encoding, bits int) (string, error) {
-	if len(data)*8%bits != 0 {
-		return "", fmt.Errorf("the file is UTF-%d and ends in the middle of a character", bits)
-	}
-	text, err := from.NewDecoder().String(string(data))
-	if err != nil || strings.ContainsRune(text, utf8.RuneError) {
-		return "", fmt.Errorf("the file looks like UTF-%d, but is not valid in that encoding", bits)
-	}
-	return text, nil
+// DecodeText removes a byte-order mark, and converts the text to UTF-8 if that mark is of UTF-16.
+func DecodeText(data []byte) string {
+	text, _, _ := transform.String(unicode.BOMOverride(transform.Nop), string(data)) // it replaces what is invalid
+	return text
 }
 
 // checkUTF8 reports whether src is valid UTF-8, and adds an error to rep if not. It tolerates invalid bytes in comment
 // lines, and replaces them in src.
 func checkUTF8(src *sourceFile, rep *problemReport) bool {
 	for i, line := range src.lines {
+		if col := strings.IndexByte(line, 0); col >= 0 {
+			rep.errorf(sourcePosition{src: src, line: i + 1, col: col + 1, length: 1}, "", "save the file as UTF-8",
+				"the file is not UTF-8 text: it has NUL bytes, as UTF-16 and damaged files do")
+			return false
+		}
 		if src.asciiOnly || utf8.ValidString(line) {
 			continue
 		}

@@ -33,12 +33,7 @@ func (l *loader) readICal(name string, file *iCalFile) {
 
 	// The problems in this file come without source text, and without the path of a YAML key.
 	src := newSourceFile(name, "")
-	text, err := convertToUTF8(file.data)
-	if err != nil {
-		file.hasErrors = true
-		l.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
-		return
-	}
+	text := DecodeText(file.data)
 
 	cal, err := l.iCalReader.Read(text)
 	if parseErr, failed := errors.AsType[*ical.Error](err); failed {

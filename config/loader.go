@@ -51,21 +51,16 @@ func (p *parsedFile) parse(f File) {
 		return // parsed later, if a calendar uses it
 	}
 
-	text, err := convertToUTF8(f.Data)
+	text := DecodeText(f.Data)
 	src := newSourceFile(f.Name, text)
-	if err != nil {
-		p.mayHideMaintenance = true
-		p.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
-		return
-	}
-
 	p.parseYAMLFile(src)
 	if strings.HasPrefix(f.Name, ".") && !p.definesSomething() && !ownKeyPattern.MatchString(text) {
 		*p = parsedFile{data: f.Data} // another tool's file, such as .pre-commit-config.yaml
 		return
 	}
 	// A rejected part can't be inspected, so any mention of maintenance in the file counts.
-	if p.errorCount > 0 && strings.Contains(strings.ToLower(text), "maintenance") {
+	isUnreadable := strings.Contains(text, "\x00")
+	if p.errorCount > 0 && (isUnreadable || strings.Contains(strings.ToLower(text), "maintenance")) {
 		p.mayHideMaintenance = true
 	}
 }

@@ -189,12 +189,7 @@ func (n *Node) readSettingsFile(rep *problemReport, mustExist bool) {
 }
 
 func (n *Node) parseSettingsFile(rep *problemReport, data []byte) {
-	text, err := convertToUTF8(data)
-	src := newSourceFile(n.NodeFile, text)
-	if err != nil {
-		rep.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
-		return
-	}
+	src := newSourceFile(n.NodeFile, DecodeText(data))
 	root := parseSource(src, rep)
 	if root == nil {
 		return

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // toJSON returns v as JSON, keeping the YAML types. Numbers that JSON can't represent (.inf, .nan) become strings.
@@ -86,11 +88,6 @@ func writeJSONString(b *bytes.Buffer, s string) {
 		return
 	}
 
-	var quoted bytes.Buffer
-	enc := json.NewEncoder(&quoted)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(s); err != nil {
-		quoted.WriteString(`""`) // unreachable: encoding a string can't fail
-	}
-	b.WriteString(strings.TrimSuffix(quoted.String(), "\n"))
+	quoted, _ := plain.JSON(s) // encoding a string can't fail
+	b.Write(quoted)
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"crypto/sha256"
@@ -8,8 +9,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-
-	"bufio"
 
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/storage/outlog"

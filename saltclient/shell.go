@@ -101,9 +101,8 @@ func shortenShellStartError(shell, saltError string) string {
 		return saltError
 	}
 	text := "can't start " + shell
-	const separator = "', reason: "
-	if i := strings.LastIndex(saltError, separator); i >= 0 {
-		text += ": " + saltError[i+len(separator):]
+	if _, reason, found := strings.CutLast(saltError, "', reason: "); found {
+		text += ": " + reason
 	}
 	return text
 }

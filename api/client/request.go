@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A request can go to any node of the cluster. If one node fails, the client tries the next, unless that could apply a
@@ -150,13 +150,7 @@ func (r *request) encodeBody() ([]byte, error) {
 	if r.body == nil {
 		return nil, nil
 	}
-	var encoded bytes.Buffer
-	encoder := json.NewEncoder(&encoded)
-	encoder.SetEscapeHTML(false) // an escaped "<" would count as six bytes toward the request size limit
-	if err := encoder.Encode(r.body); err != nil {
-		return nil, fmt.Errorf("encode request: %w", err)
-	}
-	return encoded.Bytes(), nil
+	return plain.JSON(r.body) // an escaped "<" would count as six bytes toward the request size limit
 }
 
 // sleepWithJitter sleeps for a random time between d/2 and 3d/2. It returns false if ctx ends first.

@@ -1,12 +1,10 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // leaderConfirmTimeout limits how long a request waits for this node to catch up with the leader. It applies when a
@@ -151,7 +150,7 @@ func (c *apiCall) readStateAfterWrite() (summary.View, error) {
 
 // respond sends v as a JSON response.
 func (c *apiCall) respond(status int, v any) error {
-	body, err := encodeJSON(v)
+	body, err := plain.JSONLine(v)
 	if err == nil {
 		c.sendJSON(status, body)
 	}
@@ -240,17 +239,6 @@ func requestID(r *http.Request) string {
 	var b [8]byte
 	rand.Read(b[:]) // documented never to fail
 	return hex.EncodeToString(b[:])
-}
-
-// encodeJSON encodes v in the API's format: on one line, without HTML escaping.
-func encodeJSON(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), nil
 }
 
 // localView returns this node's copy of the state, which may be stale.

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // maxJSONCacheBytes limits the JSON in one jsonCache. When the limit is exceeded, the whole cache is cleared.
@@ -47,11 +48,10 @@ func (c *jsonCache[Name, Key]) get(
 	}
 
 	item, until := build()
-	body, err := encodeJSON(item)
+	body, err := plain.JSON(item)
 	if err != nil {
 		return nil, err
 	}
-	body = body[:len(body)-1] // drop the trailing line feed
 	encoded := &preencodedListItem{json: body, sum: sha256.Sum256(body)}
 	c.put(name, jsonCacheEntry[Key]{key: key, from: now, until: until, item: encoded})
 	return encoded, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Lists are sent in pages. Each page has a cursor, which the client passes back to get the next page. A cursor is the
@@ -140,7 +141,7 @@ func newEmptyPage[T any](view summary.View) pageWithETag[T] {
 // encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
 // with every change of the replicated state, even if the items stay the same.
 func (p pageWithETag[T]) encodeWithETag() (body []byte, tag string, err error) {
-	body, err = encodeJSON(struct {
+	body, err = plain.JSONLine(struct {
 		Items      []T    `json:"items"`
 		NextCursor string `json:"next_cursor"`
 	}{p.Items, p.NextCursor})
@@ -161,12 +162,12 @@ func appendPageJSONTrailer(body []byte, index uint64, notes *api.FilterNotes) ([
 	body = append(body, `,"index":`...)
 	body = strconv.AppendUint(body, index, 10)
 	if notes != nil {
-		encoded, err := encodeJSON(notes)
+		encoded, err := plain.JSON(notes)
 		if err != nil {
 			return nil, err
 		}
 		body = append(body, `,"notes":`...)
-		body = append(body, bytes.TrimSpace(encoded)...)
+		body = append(body, encoded...)
 	}
 	return append(body, "}\n"...), nil
 }

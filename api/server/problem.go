@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // isIdempotent reports whether the request is safe to send again, even if it has already been carried out.
@@ -69,7 +70,7 @@ func (c *apiCall) respondError(err error) {
 	if problem.Code == model.CodeUnauthenticated {
 		h.Set("WWW-Authenticate", authChallenge(c.r))
 	}
-	body, err := encodeJSON(problem)
+	body, err := plain.JSONLine(problem)
 	if err != nil {
 		body = []byte("{}\n")
 	}

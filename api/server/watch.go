@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // This file implements long polling: with the "wait" parameter, a read blocks until there is something new for the
@@ -150,7 +151,7 @@ func (c *apiCall) buildWithETag(
 			body, tag, err = encoder.encodeWithETag()
 			return err
 		}
-		body, err = encodeJSON(response)
+		body, err = plain.JSONLine(response)
 		tag = computeETag(body)
 		return err
 	})

@@ -43,7 +43,8 @@ func (l *lastOutputLineReader) mainCauseOf(r *model.Run) mainFailureCause {
 	cause, readFailed := l.readMainCause(r, nil)
 	switch {
 	case !readFailed:
-		return l.service.tails.mainCauses.Add(key, cause)
+		l.service.tails.mainCauses.Add(key, cause)
+		return cause
 	case time.Now().Before(l.deadline):
 		return cause // a later request may get further
 	default:

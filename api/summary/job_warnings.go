@@ -44,7 +44,7 @@ func (s *Summarizer) isConfigKeyOfJob(path, job string) bool {
 		if _, isOtherJob := s.View.Job(path); isOtherJob {
 			return false
 		}
-		path = path[:strings.LastIndexByte(path, '.')]
+		path, _, _ = strings.CutLast(path, ".")
 	}
 	return true
 }

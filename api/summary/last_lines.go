@@ -156,7 +156,8 @@ func (l *lastOutputLineReader) usualLinesFor(ctx context.Context, t *model.Targe
 			if err != nil {
 				return nil, false
 			}
-			usual = l.service.tails.usual.Add(key, failure.ParseUsualLines(string(data), success.Machine))
+			usual = failure.ParseUsualLines(string(data), success.Machine)
+			l.service.tails.usual.Add(key, usual)
 		}
 	}
 	l.usual, l.usualOfRun = usual, t.Ref.Run

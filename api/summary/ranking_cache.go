@@ -97,5 +97,6 @@ func loadFailedMachines(c *failedMachineCache, view View, r *model.Run) []string
 	var names []string
 	isFailure := func(s model.TargetState) bool { return isMachineFailure(r, s) }
 	view.FindOutcomes(r.Num, isFailure, func(machine string) { names = append(names, machine) })
-	return c.Add(key, names)
+	c.Add(key, names)
+	return names
 }

@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -27,7 +28,6 @@ import (
 	backupfile "github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/internal/storage/outlog"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 const (
@@ -183,7 +183,7 @@ func (b *Backups) Restore(
 		return result, nil
 	}
 
-	restoreCmd := fsm.Restore{ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign}
+	restoreCmd := fsm.Restore{ID: uuid.NewV4().String(), Parts: totals.Parts, Foreign: opts.Foreign}
 	restored, err := b.commitRestore(ctx, actor, file, epoch, restoreCmd)
 	if err != nil {
 		return result, err

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"uuid"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -180,7 +180,7 @@ func (l *Leadership) SetTargetsAndLaunch(
 func (l *Leadership) proposeTargets(
 	ctx context.Context, parts [][]model.ResolvedMachine, last fsm.SetTargets,
 ) (result any, err error) {
-	attempt := uuid.New() // tells the state machine which parts belong together
+	attempt := uuid.NewV4().String() // tells the state machine which parts belong together
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: last.Run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
 		if cmd.Last {

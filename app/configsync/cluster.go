@@ -2,13 +2,13 @@ package configsync
 
 import (
 	"context"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/uuid"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -90,7 +90,7 @@ func (c ClusterLeadership) Activate(
 	if !c.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		baseRevision, userName = 0, "" // older members don't support these fields
 	}
-	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, By: userName}
+	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, From: baseRevision, By: userName}
 	if c.Begins {
 		return c.activateBeforeSchedulerStarts(ctx, rev)
 	}

@@ -139,9 +139,6 @@ func encodeValue(value any) string {
 	if value == nil {
 		return ""
 	}
-	var text strings.Builder
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(value) // it came from JSON
-	return strings.TrimSpace(text.String())
+	text, _ := plain.JSON(value) // it came from JSON
+	return string(text)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -12,7 +13,6 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/settingsview"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 // maxPushAttempts is how many times Push tries to send a configuration. Push must start over whenever another user's
@@ -78,7 +78,7 @@ func (p Pusher) activateWithRetries(
 	ctx context.Context, actor model.Actor, files *config.Result, baseRevision uint64,
 	view *fsm.View, preview api.ConfigPushed,
 ) (api.ConfigPushed, error) {
-	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, Pushed: true}
+	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, From: baseRevision, Pushed: true}
 	for attempt := 1; ; attempt++ {
 		active := view.Revision()
 		wasAlreadyPushed := active.Pushed && active.FilesDigest == files.Digest && preview.Changes.Empty()

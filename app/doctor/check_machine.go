@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -191,13 +192,10 @@ func (c *machineChecker) addProblem(level, check, hint, format string, args ...a
 
 // saltCommand returns a salt command line that targets the machine, quoted so that a user can paste it into a shell.
 func (c *machineChecker) saltCommand(args string) string {
-	return "salt " + singleQuote(c.machine.ID) + " " + args
+	return "salt " + plain.ShellQuote(c.machine.ID) + " " + args
 }
 
 // saltKeyCommand returns a salt-key command line for the machine's key, with the given command-line option.
 func (c *machineChecker) saltKeyCommand(option string) string {
-	return "salt-key " + option + " " + singleQuote(c.machine.ID)
+	return "salt-key " + option + " " + plain.ShellQuote(c.machine.ID)
 }
-
-// singleQuote quotes text for a POSIX shell.
-func singleQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

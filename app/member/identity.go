@@ -9,11 +9,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/fileutil"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 // nodeIdentity is the contents of node.json. It lasts as long as the data directory, so a node that loses its directory
@@ -121,11 +121,11 @@ func loadOrCreateIdentity(dir, nodeID, clusterID string, isJoining bool) (nodeId
 	}
 
 	if !exists {
-		id.NodeID = cmp.Or(nodeID, uuid.New())
+		id.NodeID = cmp.Or(nodeID, uuid.NewV4().String())
 	}
 	// A node that has no cluster and isn't joining one forms a cluster by itself.
 	if id.ClusterID == "" && !isJoining {
-		id.ClusterID = cmp.Or(clusterID, uuid.New())
+		id.ClusterID = cmp.Or(clusterID, uuid.NewV4().String())
 	}
 	return id, id.save(dir)
 }

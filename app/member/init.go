@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 // Init makes this node the first member of a new cluster, and then restarts the node.
@@ -34,7 +34,7 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 	// A node that is waiting to be admitted has no cluster yet, so it founds one.
 	if state == Waiting {
 		const isFounder = true
-		return m.saveClusterIDAndRestart(uuid.New(), isFounder)
+		return m.saveClusterIDAndRestart(uuid.NewV4().String(), isFounder)
 	}
 
 	// The node has been running alone. It keeps its cluster and its data, and opens its port to other nodes when it

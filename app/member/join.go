@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
-	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
 const (
@@ -76,7 +76,7 @@ func (m *Membership) restartWithNewID(reason string) error {
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		// A node that has joined a cluster in the meantime keeps its ID, because its data is tied to that ID.
 		if id.ClusterID == "" {
-			id.NodeID = uuid.New()
+			id.NodeID = uuid.NewV4().String()
 		}
 		return nil
 	})

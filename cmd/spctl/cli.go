@@ -17,6 +17,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -330,11 +331,9 @@ func printRawList[T any](c *cli, l client.List[T]) error {
 
 // printValue prints a Go value as JSON or YAML. To print a node's response as received, use printRaw.
 func (c *cli) printValue(v any) error {
-	var b strings.Builder
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
+	text, err := plaintext.JSONLine(v)
+	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
-	return c.printRaw(json.RawMessage(b.String()))
+	return c.printRaw(text)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/model"
+	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // These are spctl's exit codes. 0 means success.
@@ -112,11 +112,8 @@ func (c *cli) warnIfStaleOrAuthOff(err error) {
 
 // printErrorJSON writes e to standard error in the API's JSON error format.
 func (c *cli) printErrorJSON(e *model.Error) {
-	enc := json.NewEncoder(c.errOut)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(api.NewProblem(e)); err != nil {
-		c.printError(e)
-	}
+	text, _ := plaintext.JSONLine(api.NewProblem(e)) // it holds only text and numbers
+	_, _ = c.errOut.Write(text)
 }
 
 // printError writes e to standard error as text: first the message, then any detailed problems, and then the hint.

@@ -219,12 +219,12 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 // guessJobName returns the name of the job that the user's input most likely refers to. The input may be a job name or
 // a run ID. A run ID consists of the job name, "_" and a suffix.
 func guessJobName(ctx context.Context, cl *client.Client, text string) string {
-	suffixStart := strings.LastIndexByte(text, '_')
-	if suffixStart <= 0 {
+	job, _, hasSuffix := strings.CutLast(text, "_")
+	if !hasSuffix || job == "" {
 		return text
 	}
 	if _, err := cl.Job(ctx, text); err == nil {
 		return text // the "_" is part of the job's name
 	}
-	return text[:suffixStart]
+	return job
 }

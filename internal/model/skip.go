@@ -32,9 +32,7 @@ func (s *Skip) BlockingRunID() string {
 	// Records from before fsm.Rules5 have the ID only in Detail. That text has the form "ID on MACHINE goes on; ...",
 	// where both parts after the ID are optional.
 	run, _, _ := strings.Cut(s.Detail, " goes on")
-	if i := strings.LastIndex(run, " on "); i >= 0 {
-		run = run[:i]
-	}
+	run, _, _ = strings.CutLast(run, " on ")
 	return run
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Alertmanager takes an alert for resolved when it has not received it again for a time that the sender chooses.
@@ -115,7 +116,7 @@ func alertsEndpoint(address string) string {
 func (a *Alertmanager) postToInstance(ctx context.Context, address string, alerts []alertmanagerAlert) error {
 	endpoint := alertsEndpoint(address)
 	for part := range slices.Chunk(a.omitNeedlessEnds(ctx, endpoint, alerts), maxAlertsPerRequest) {
-		body, err := encodeJSON(part)
+		body, err := plain.JSONLine(part)
 		if err != nil {
 			return err
 		}

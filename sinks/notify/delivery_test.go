@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -34,7 +35,7 @@ func failureEvents(count int, filtered ...uint64) []sinks.Record {
 // accepted change to jobs.
 func filteringReceiver(err error, jobs *[]string) *selectiveSender {
 	return &selectiveSender{check: func(m *Message) error {
-		if body, _ := encodeJSON(m); strings.Contains(string(body), "EICAR") {
+		if body, _ := plain.JSONLine(m); strings.Contains(string(body), "EICAR") {
 			return err
 		}
 		for _, c := range m.Changes {

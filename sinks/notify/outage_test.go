@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -74,7 +75,7 @@ func (s *outageSender) Send(_ context.Context, m *Message) error {
 	}
 	s.attempts++
 	if s.attempts%10 == 1 || time.Until(s.until) < maxRetryDelay {
-		body, err := encodeJSON(m)
+		body, err := plain.JSONLine(m)
 		if err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/salt/saltstate"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -417,7 +418,7 @@ func TestRejectedOutputIsReplacedByItsLink(t *testing.T) {
 func testRejectedOutputIsReplacedByItsLink(t *testing.T) {
 	_, c := newFakeRun("EICAR\n")
 	sender := &selectiveSender{check: func(m *Message) error {
-		if body, _ := encodeJSON(m); strings.Contains(string(body), "EICAR") {
+		if body, _ := plain.JSONLine(m); strings.Contains(string(body), "EICAR") {
 			return &RejectionError{Err: errors.New("virus"), Content: true}
 		}
 		return nil

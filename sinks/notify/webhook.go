@@ -1,13 +1,14 @@
 package notify
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
 	"regexp"
+
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Webhook is a Sender that posts messages as JSON. All fields except Body are required.
@@ -53,7 +54,7 @@ func (w *Webhook) encodeBody(original *Message) ([]byte, error) {
 	m.Title = disarmChatMarkup(m.Title)
 	m.Text = disarmChatMarkup(m.Text)
 	if w.Body == nil {
-		return encodeJSON(m)
+		return plain.JSONLine(m)
 	}
 
 	// The template is JSON whose strings may contain variables, such as {"content": "$title: $text"}. "$$" gives "$".
@@ -64,16 +65,7 @@ func (w *Webhook) encodeBody(original *Message) ([]byte, error) {
 	variables := map[string]string{
 		"title": m.Title, "text": m.Text, "link": m.Link, "state": m.State, "cluster": m.Cluster, "id": m.ID, "$": "$",
 	}
-	return encodeJSON(expandTemplate(template, func(name string) string { return variables[name] }))
-}
-
-// encodeJSON encodes v as JSON without escaping HTML characters.
-func encodeJSON(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(v)
-	return b.Bytes(), err
+	return plain.JSONLine(expandTemplate(template, func(name string) string { return variables[name] }))
 }
 
 // expandTemplate replaces the $variables in all strings of a decoded JSON template. Because the caller encodes the

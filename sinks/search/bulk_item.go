@@ -1,12 +1,12 @@
 package search
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -39,18 +39,10 @@ func indexName(prefix string, millis int64) string {
 //	{"create":{"_id":"ID","_index":"INDEX"}}
 //	{"job_name":"backup", …}
 func (item *bulkItem) encode() error {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	action := map[string]any{"create": map[string]string{"_index": item.index, "_id": item.id}}
-	if err := enc.Encode(action); err != nil {
-		return err
-	}
-	if err := enc.Encode(item.doc); err != nil {
-		return err
-	}
-	item.encoded = b.Bytes()
-	return nil
+	action, _ := plain.JSONLine(map[string]any{"create": map[string]string{"_index": item.index, "_id": item.id}})
+	doc, err := plain.JSONLine(item.doc)
+	item.encoded = slices.Concat(action, doc)
+	return err
 }
 
 // keepOnlyLegacyFields reduces the document to the fields that the Python Saltpeter wrote.

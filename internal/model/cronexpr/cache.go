@@ -32,7 +32,9 @@ func CompileCached(s *model.Schedule) *Schedule {
 	if cached, ok := scheduleCache.Get(key); ok {
 		return cached
 	}
-	return scheduleCache.Add(key, compileJobSchedule(&key))
+	compiled := compileJobSchedule(&key)
+	scheduleCache.Add(key, compiled)
+	return compiled
 }
 
 func compileJobSchedule(s *model.Schedule) *Schedule {
@@ -85,5 +87,6 @@ func parseCalendarsCached(text string) (*Calendars, error) {
 	if err != nil {
 		return nil, err
 	}
-	return calendarsCache.Add(text, calendars), nil
+	calendarsCache.Add(text, calendars)
+	return calendars, nil
 }

@@ -160,7 +160,8 @@ func classify(line string) lineKind {
 	if kind == kindError && !defectPattern.MatchString(strings.ToLower(line)) && !detailPattern.MatchString(line) {
 		kind = kindSummary // such as "Failed to run the export"
 	}
-	return kindCache.Add(line, kind)
+	kindCache.Add(line, kind)
+	return kind
 }
 
 // normalizeNumbers replaces each number with 1, except for a plain 0. For example, "Exit 137, 0 retries" becomes "Exit

@@ -63,7 +63,9 @@ func planOf(command string, env map[string]string) (p plan) {
 		return cached
 	}
 	c := Parse(command, env)
-	return plans.Add(key, plan{c.Runner, c.line()})
+	planned := plan{c.Runner, c.line()}
+	plans.Add(key, planned)
+	return planned
 }
 
 // RunnerOf returns the [Command.Runner] of a command.

@@ -48,9 +48,9 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	}
 
 	// The last word may name a time zone.
-	if i := strings.LastIndexByte(text, ' '); i > 0 {
-		if namedZone, err := zones.Load(text[i+1:]); err == nil {
-			text, zone = text[:i], namedZone
+	if rest, word, found := strings.CutLast(text, " "); found && rest != "" {
+		if namedZone, err := zones.Load(word); err == nil {
+			text, zone = rest, namedZone
 		}
 	}
 

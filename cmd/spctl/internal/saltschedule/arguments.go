@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A job gives its Salt function call as a command line, such as "state.apply web test=true". The arguments are parsed
@@ -22,8 +24,6 @@ var (
 	// plainText matches strings that need no YAML quotes on Salt's command line. The caller must still check for YAML
 	// keywords, such as "true".
 	plainText = regexp.MustCompile(`^[A-Za-z/#][A-Za-z0-9_./:@%+,*-]*$`)
-	// shellSafeWord matches words that need no quoting in a shell.
-	shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
 )
 
 // formatCall formats a Salt function call as shell-quoted arguments for salt-call or salt-run. The quoting ensures that
@@ -35,7 +35,7 @@ func formatCall(function string, args []any, kwargs map[string]any) (string, err
 
 	var positional []string
 	for _, arg := range args {
-		positional = append(positional, shellQuote(formatArgument(arg)))
+		positional = append(positional, plain.ShellQuote(formatArgument(arg)))
 	}
 	words := []string{function}
 	if slices.ContainsFunc(positional, func(word string) bool { return word[0] == '-' }) {
@@ -43,7 +43,7 @@ func formatCall(function string, args []any, kwargs map[string]any) (string, err
 	}
 	words = append(words, positional...)
 	for _, name := range sortedKeys(kwargs) {
-		words = append(words, shellQuote(name+"="+formatArgument(kwargs[name])))
+		words = append(words, plain.ShellQuote(name+"="+formatArgument(kwargs[name])))
 	}
 	return strings.Join(words, " "), nil
 }
@@ -165,11 +165,4 @@ func formatFloat(f float64) string {
 		return mantissa + "e" + exponent
 	}
 	return mantissa
-}
-
-func shellQuote(word string) string {
-	if shellSafeWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/config"
 )
 
 // This file works out what kind of input a source is, and passes its content to the matching reader. There are three
@@ -46,7 +47,8 @@ func (r *sourceReader) read() error {
 		return err
 	}
 
-	text, isUTF16 := decodeText(r.src.Text)
+	text := []byte(config.DecodeText(r.src.Text))
+	isUTF16 := !bytes.HasSuffix(r.src.Text, text)
 	mayBeTemplate := !r.isConfigFile() // Salt renders only pillar and state files
 	renderer := defaultRenderers
 	if mayBeTemplate {
@@ -230,7 +232,7 @@ func isScheduleListOutput(documents []any, isJSON bool) bool {
 // describeFirstJinjaTag describes where a file's first Jinja tag is, as in "{{ in line 3". The tag may be in a YAML
 // comment, because Salt renders those too. The file must contain a tag.
 func describeFirstJinjaTag(file []byte) string {
-	text, _ := decodeText(file)
+	text := []byte(config.DecodeText(file))
 	tag := jinjaPattern.FindIndex(text)
 	start, end := tag[0], tag[1]
 	line := 1 + bytes.Count(text[:start], []byte("\n"))

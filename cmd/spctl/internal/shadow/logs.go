@@ -84,7 +84,7 @@ func (r *RunLog) readLog(path string, since time.Time) error {
 
 	// The file has a name such as JOB.log or JOB.log.2.gz.
 	name := filepath.Base(path)
-	job := name[:strings.LastIndex(name, ".log")]
+	job, _, _ := strings.CutLast(name, ".log")
 
 	lines := bufio.NewReaderSize(in, maxEntryLength)
 	var lastTime time.Time
@@ -120,7 +120,7 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) 
 		kind := Started
 		if !isRunID(job, run) {
 			kind = Launched
-			run, _, _ = cutLast(run, " on ")
+			run, _, _ = strings.CutLast(run, " on ")
 		}
 		return LogEntry{Kind: kind, Run: run, At: at}, hasTime && isRunID(job, run)
 	}
@@ -137,7 +137,7 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) 
 
 // cutTime splits a log message of the form "SUBJECT at TIME".
 func cutTime(message string) (subject string, at time.Time, ok bool) {
-	subject, timeText, found := cutLast(message, " at ")
+	subject, timeText, found := strings.CutLast(message, " at ")
 	at, err := time.Parse(pythonTimeLayout, timeText)
 	return subject, at, found && err == nil
 }
@@ -147,15 +147,6 @@ func cutPrefixAndSuffix(text, prefix, suffix string) (middle string, found bool)
 	middle, hasPrefix := strings.CutPrefix(text, prefix)
 	middle, hasSuffix := strings.CutSuffix(middle, suffix)
 	return middle, hasPrefix && hasSuffix
-}
-
-// cutLast is like strings.Cut, but splits text at the last occurrence of sep.
-func cutLast(text, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(text, sep)
-	if i < 0 {
-		return text, "", false
-	}
-	return text[:i], text[i+len(sep):], true
 }
 
 // isRunID reports whether text is a run ID of the given job: the job's name, an underscore and digits.
