@@ -30,10 +30,10 @@ require (
 	github.com/teambition/rrule-go v1.8.2 // parses the rules of recurring iCalendar events; tests compare with its expansion
 	github.com/tidwall/btree v1.8.2 // maps that copy in O(1), for views and snapshots
 	github.com/wneessen/go-mail v0.8.2 // mail with STARTTLS and logins; net/smtp is frozen
-	github.com/yuin/goldmark v1.8.8 // parses the manual, which spctl help renders for terminals
+	github.com/yuin/goldmark/v2 v2.2.1 // parses the manual, which spctl help renders for terminals
 	github.com/zitadel/oidc/v3 v3.57.3 // tests: a certified OpenID provider
 	go.etcd.io/bbolt v1.5.1 // the file format under raft-boltdb
-	go.yaml.in/yaml/v3 v3.0.6 // YAML with positions
+	go.yaml.in/yaml/v3 v3.0.6 // YAML with positions; v4 refuses files that work today, such as "key: 'x'#comment"
 	golang.org/x/net v0.65.0 // tests: a name server
 	golang.org/x/oauth2 v0.38.0 // single sign-on: code flow with PKCE
 	golang.org/x/sync v0.25.0 // errgroup, singleflight

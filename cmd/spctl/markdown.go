@@ -7,12 +7,10 @@ import (
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
-	"github.com/yuin/goldmark"
-	"github.com/yuin/goldmark/ast"
-	"github.com/yuin/goldmark/extension"
-	extast "github.com/yuin/goldmark/extension/ast"
-	mdtext "github.com/yuin/goldmark/text"
-	"github.com/yuin/goldmark/util"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/extension"
+	extast "github.com/yuin/goldmark/v2/extension/ast"
+	"github.com/yuin/goldmark/v2/parser"
 )
 
 const (
@@ -34,8 +32,7 @@ type markdownRenderer struct {
 // code and very long words are not broken, so that users can copy them.
 func renderManualPage(page string, width int, color bool) string {
 	r := &markdownRenderer{source: []byte(page), color: color}
-	parser := goldmark.New(goldmark.WithExtensions(extension.Table)).Parser()
-	document := parser.Parse(mdtext.NewReader(r.source))
+	document := parser.New(parser.WithExtensions(extension.NewTableParser())).Parse(r.source)
 	rendered := r.renderChildren(document, "\n", width)
 	return strings.ReplaceAll(rendered, unbreakableSpace, " ")
 }
@@ -55,9 +52,8 @@ func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
 	switch node := node.(type) {
 	case *ast.Heading:
 		return r.renderHeading(node, width)
-	case *ast.FencedCodeBlock, *ast.CodeBlock:
-		code := string(node.Lines().Value(r.source))
-		code = moveCommentsAboveCode(code, width-len(indent))
+	case *ast.CodeBlock:
+		code := moveCommentsAboveCode(node.Value.Str(r.source), width-len(indent))
 		return indentLines(code, indent, indent)
 	case *ast.List:
 		return r.renderList(node, width)
@@ -162,16 +158,16 @@ func (r *markdownRenderer) renderInline(node ast.Node) string {
 		return r.renderText(node)
 	case *ast.CodeSpan:
 		return r.renderCodeSpan(node)
-	case *ast.Emphasis:
+	case *ast.Emphasis, *ast.Strong:
 		return r.style(bold, r.renderInlines(node))
 	case *ast.Link:
-		return formatManualLink(r.renderInlines(node), string(node.Destination))
+		return formatManualLink(r.renderInlines(node), node.Destination.Value(r.source))
 	case *ast.AutoLink:
-		return string(node.URL(r.source))
+		return node.Destination.Value(r.source)
 	case *ast.Image:
-		return "[Picture: " + cmp.Or(r.renderInlines(node), string(node.Destination)) + "]"
+		return "[Picture: " + cmp.Or(r.renderInlines(node), node.Destination.Value(r.source)) + "]"
 	case *ast.RawHTML:
-		html := string(node.Segments.Value(r.source))
+		html := node.Value.Str(r.source)
 		if strings.HasPrefix(html, "<!--") {
 			return ""
 		}
@@ -182,7 +178,7 @@ func (r *markdownRenderer) renderInline(node ast.Node) string {
 }
 
 func (r *markdownRenderer) renderCodeSpan(node *ast.CodeSpan) string {
-	code := r.renderInlines(node)
+	code := node.Value.Value(r.source)
 	if len(code) <= maxUnbrokenCodeBytes {
 		code = strings.ReplaceAll(code, " ", unbreakableSpace)
 	}
@@ -193,14 +189,10 @@ func (r *markdownRenderer) renderCodeSpan(node *ast.CodeSpan) string {
 }
 
 func (r *markdownRenderer) renderText(node *ast.Text) string {
-	value := node.Value(r.source)
-	if !node.IsRaw() {
-		value = util.ResolveEntityNames(util.UnescapePunctuations(value))
-	}
 	if node.SoftLineBreak() || node.HardLineBreak() {
-		return string(value) + " "
+		return node.Value.Value(r.source) + " "
 	}
-	return string(value)
+	return node.Value.Value(r.source)
 }
 
 // style applies an ANSI code, such as bold, to each word of s separately, so that the text can be wrapped afterwards.

@@ -5,7 +5,8 @@ import (
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
-	extast "github.com/yuin/goldmark/extension/ast"
+	"github.com/yuin/goldmark/v2/ast"
+	extast "github.com/yuin/goldmark/v2/extension/ast"
 )
 
 const (
@@ -19,7 +20,11 @@ const (
 // becomes a short paragraph instead.
 func (r *markdownRenderer) renderTable(table *extast.Table, width int) string {
 	var rows [][]string // the first row is the header
-	for row := table.FirstChild(); row != nil; row = row.NextSibling() {
+	rowNodes := []ast.Node{table.FirstChild()}
+	if body := table.FirstChild().NextSibling(); body != nil {
+		rowNodes = slices.AppendSeq(rowNodes, body.Children())
+	}
+	for _, row := range rowNodes {
 		var cells []string
 		for item := row.FirstChild(); item != nil; item = item.NextSibling() {
 			cells = append(cells, r.renderInlines(item))
