@@ -122,7 +122,9 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	dir, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
-	editIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.NewV4().String(), true })
+	editIdentity(t, dir+"/data", func(id map[string]any) {
+		id["cluster_id"], id["several"] = uuid.NewV4().String(), true
+	})
 	a.Close()
 	a = mustNew(t, node)
 	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func (c *cli) activityCommand() *cobra.Command {
@@ -40,10 +41,10 @@ func (c *cli) activityCommand() *cobra.Command {
 }
 
 func (c *cli) showActions(actions []api.Action) {
-	t := &table{header: []string{"TIME", "BY", "ACTION", "NOTE"}, nameColumn: 2, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"TIME", "BY", "ACTION", "NOTE"}, NameColumn: 2, EndsWithRemarks: true}
 	for i := range actions {
 		a := &actions[i]
-		text := joinNonEmpty(" ", a.Verb, a.Subject, a.CommandScope)
+		text := term.JoinNonEmpty(" ", a.Verb, a.Subject, a.CommandScope)
 
 		// One request can affect several subjects, such as jobs. Only one of them is named.
 		if a.More > 0 {
@@ -55,7 +56,7 @@ func (c *cli) showActions(actions []api.Action) {
 			until = "until " + c.formatMinute(a.Until)
 		}
 
-		t.addRow(c.formatMinute(a.Time), a.Person, text, joinNonEmpty(" · ", until, a.Note, a.Run))
+		t.AddRow(c.formatMinute(a.Time), a.Person, text, term.JoinNonEmpty(" · ", until, a.Note, a.Run))
 	}
 	c.printTable(t)
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 // warnAuthOffOnce warns that the node's authentication is off. Each user sees this warning only once per node address.
@@ -21,7 +22,7 @@ func (c *cli) warnAuthOffOnce() {
 		}
 	}
 
-	c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+api.Banner))
+	c.stderrUnlessQuiet("%s\n", c.colorize(term.Yellow, "! "+api.Banner))
 
 	// One warning is enough here, because spctl status shows its own every time.
 	if marker != "" {

@@ -17,7 +17,8 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -274,7 +275,7 @@ func (c *cli) nodeAddrs() string {
 
 // stderr prints a message to standard error, wrapped if that is a terminal.
 func (c *cli) stderr(format string, args ...any) {
-	fmt.Fprint(c.errOut, wrapMessage(fmt.Sprintf(format, args...), c.errWidth))
+	fmt.Fprint(c.errOut, term.WrapMessage(fmt.Sprintf(format, args...), c.errWidth))
 }
 
 // stdout prints text for people. Standard output holds only data in the formats for programs, so -o name moves the text
@@ -285,7 +286,7 @@ func (c *cli) stdout(format string, args ...any) {
 	if c.format == formatName {
 		width = c.errWidth
 	}
-	c.stdoutVerbatim(wrapMessage(fmt.Sprintf(format, args...), width))
+	c.stdoutVerbatim(term.WrapMessage(fmt.Sprintf(format, args...), width))
 }
 
 // stdoutVerbatim is like stdout, but doesn't wrap. It is for commands, their output, and text that is already laid out.
@@ -294,7 +295,7 @@ func (c *cli) stdoutVerbatim(text string) {
 	case c.isForPeople():
 		c.printData("%s", text)
 	case c.format == formatName:
-		fmt.Fprint(c.errOut, sanitizeText(text))
+		fmt.Fprint(c.errOut, term.SanitizeText(text))
 	}
 }
 
@@ -306,7 +307,7 @@ func (c *cli) printData(format string, args ...any) {
 	}
 	text := fmt.Sprintf(format, args...)
 	if c.stdoutTTY {
-		text = sanitizeText(text) // keep escape sequences from controlling the terminal
+		text = term.SanitizeText(text) // keep escape sequences from controlling the terminal
 	}
 	if _, err := io.WriteString(c.out, text); err != nil {
 		c.outErr = fmt.Errorf("write to standard output: %w", err)
@@ -331,7 +332,7 @@ func printRawList[T any](c *cli, l client.List[T]) error {
 
 // printValue prints a Go value as JSON or YAML. To print a node's response as received, use printRaw.
 func (c *cli) printValue(v any) error {
-	text, err := plaintext.JSONLine(v)
+	text, err := plain.JSONLine(v)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}

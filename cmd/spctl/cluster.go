@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -115,10 +116,10 @@ func (c *cli) listClusterMembers(ctx context.Context, cl *client.Client, _ []str
 	if c.wantsJSONOrYAML() {
 		return c.printValue(api.Page[api.ClusterMember]{Items: resp.Value.Members})
 	}
-	t := &table{header: []string{"NODE", "ID", "ADDRESS", "VOTER", "LEADER"}}
+	t := &term.Table{Header: []string{"NODE", "ID", "ADDRESS", "VOTER", "LEADER"}}
 	for i := range resp.Value.Members {
 		m := &resp.Value.Members[i]
-		t.addRow(m.Name, m.ID, m.Address, yesNo(m.Voter), yesNo(m.Leader))
+		t.AddRow(m.Name, m.ID, m.Address, yesNo(m.Voter), yesNo(m.Leader))
 	}
 	c.printTable(t)
 	return nil
@@ -152,7 +153,7 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 
 	return printResponse(c, resp, nil, func(*api.ClusterBegun) {
 		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n",
-			created.ID, printable(created.Node), created.Address)
+			created.ID, term.Printable(created.Node), created.Address)
 	})
 }
 
@@ -170,7 +171,9 @@ func isNewClusterReady(current *api.Cluster, created *api.ClusterBegun) bool {
 // copy of a node that is still running. This command tells it that it was moved.
 func (c *cli) confirmNodeMoved(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.ConfirmMove(ctx)
-	return printResponse(c, resp, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
+	return printResponse(c, resp, err, func(m *api.Member) {
+		c.stdout("%s is at %s\n", term.Printable(m.Name), m.Address)
+	})
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
@@ -184,12 +187,12 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 	resp, err := cl.TransferLeader(ctx, firstArgOr(args, ""))
 	return printResponse(c, resp, err, func(t *api.Transferred) {
 		if t.From == t.To {
-			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
+			c.stdout("%s is already the leader (term %d)\n", term.Printable(t.To), t.Term)
 			return
 		}
 		impact := c.describeTransferImpact(ctx, cl, &before.Value, t.To)
 		c.stdout("leadership %s → %s in %d ms (term %d)%s\n",
-			printable(t.From), printable(t.To), t.Millis, t.Term, impact)
+			term.Printable(t.From), term.Printable(t.To), t.Millis, t.Term, impact)
 	})
 }
 
@@ -254,7 +257,7 @@ func isNextStartAfter(s *api.Schedules, t time.Time) bool {
 
 func (c *cli) showRemovedMember(resp client.Answer[api.Removed], err error) error {
 	return printResponse(c, resp, err, func(r *api.Removed) {
-		c.stdout("%s is removed; %s left\n", printable(r.Name), units.FormatCount(r.Voters, "voter"))
+		c.stdout("%s is removed; %s left\n", term.Printable(r.Name), units.FormatCount(r.Voters, "voter"))
 	})
 }
 

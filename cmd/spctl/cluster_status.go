@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -26,25 +27,25 @@ func (c *cli) runClusterStatus(ctx context.Context, cl *client.Client, _ []strin
 }
 
 func (c *cli) showCluster(cluster *api.Cluster) {
-	health := c.colorize(green, "HEALTHY")
+	health := c.colorize(term.Green, "HEALTHY")
 	if !cluster.Healthy {
-		health = c.colorize(red, "NOT HEALTHY")
+		health = c.colorize(term.Red, "NOT HEALTHY")
 	}
 	voters := units.FormatCount(cluster.Voters, "voter")
 	canLose := units.FormatCount(cluster.CanLose, "node")
 	if n := len(cluster.FailedChecks); n > 0 && cluster.Healthy {
-		canLose += " · " + c.colorize(yellow, units.FormatCount(n, "failed check"))
+		canLose += " · " + c.colorize(term.Yellow, units.FormatCount(n, "failed check"))
 	}
 	c.printBesideLabel("Cluster  ", fmt.Sprintf("%s (%s) · %s · can lose %s",
-		printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose))
-	c.printBesideLabel("Leader   ", printable(describeClusterLeader(cluster)))
+		term.Printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose))
+	c.printBesideLabel("Leader   ", term.Printable(describeClusterLeader(cluster)))
 
 	if len(cluster.Members) > 0 {
 		c.printTable(clusterMemberTable(cluster))
 	}
 	c.printWarnings(clusterWarnings(cluster)...)
 	if cluster.Schedules != nil {
-		c.printBesideLabel("Schedules", printable(c.scheduleSummaryLine(cluster.Schedules)))
+		c.printBesideLabel("Schedules", term.Printable(c.scheduleSummaryLine(cluster.Schedules)))
 	}
 }
 
@@ -64,9 +65,9 @@ func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 		}
 	}
 
-	color := plain
+	color := term.Plain
 	if working == 0 || working < len(masters) {
-		color = yellow
+		color = term.Yellow
 	}
 	line := fmt.Sprintf("Salt      %d of %s ok", working, units.FormatCount(len(masters), "master"))
 	c.stdout("%s\n", c.colorize(color, line))
@@ -92,22 +93,22 @@ func describeClusterLeader(cluster *api.Cluster) string {
 // shortClusterID returns a cluster's UUID up to the first hyphen, which is enough to tell clusters apart.
 func shortClusterID(id string) string {
 	first, _, _ := strings.Cut(id, "-")
-	return printable(cmp.Or(first, "none"))
+	return term.Printable(cmp.Or(first, "none"))
 }
 
-func clusterMemberTable(cluster *api.Cluster) *table {
-	t := &table{
-		tight:      true,
-		nameColumn: noNameColumn, // the first column also marks the answering node
-		header: []string{
+func clusterMemberTable(cluster *api.Cluster) *term.Table {
+	t := &term.Table{
+		Tight:      true,
+		NameColumn: term.NoNameColumn, // the first column also marks the answering node
+		Header: []string{
 			"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "SEEN", "CLOCK", "DISK", "WRAPPERS",
 		},
-		optional: []string{"APPLIED", "WRAPPERS", "VERSION", "CLOCK", "DISK", "VOTE"},
+		Optional: []string{"APPLIED", "WRAPPERS", "VERSION", "CLOCK", "DISK", "VOTE"},
 	}
 	leader := findLeader(cluster)
 	for i := range cluster.Members {
-		t.names = append(t.names, cluster.Members[i].Name)
-		t.addRow(memberRow(&cluster.Members[i], leader)...)
+		t.Names = append(t.Names, cluster.Members[i].Name)
+		t.AddRow(memberRow(&cluster.Members[i], leader)...)
 	}
 	return t
 }
@@ -118,17 +119,17 @@ func memberRow(m, leader *api.ClusterMember) []any {
 	if m.Self { // m is the node that responded
 		name += "*"
 	}
-	version := cell{text: m.Version}
+	version := term.Cell{Text: m.Version}
 	if versionDiffers(m, leader) {
-		version = cell{m.Version + " !", yellow}
+		version = term.Colored(m.Version+" !", term.Yellow)
 	}
 	lastContact := "-"
 	if m.ContactMillis != nil {
 		lastContact = formatMillis(*m.ContactMillis, "")
 	}
-	clock := cell{text: formatClockOffset(m.ClockMillis)}
+	clock := term.Cell{Text: formatClockOffset(m.ClockMillis)}
 	if isClockSkewed(m) {
-		clock = cell{clock.text + " !", yellow}
+		clock = term.Colored(clock.Text+" !", term.Yellow)
 	}
 
 	return []any{
@@ -146,14 +147,14 @@ func memberRow(m, leader *api.ClusterMember) []any {
 	}
 }
 
-func roleCell(m *api.ClusterMember) cell {
+func roleCell(m *api.ClusterMember) term.Cell {
 	switch m.State {
 	case "leader":
-		return cell{m.State, green}
+		return term.Colored(m.State, term.Green)
 	case "follower":
-		return cell{m.State, plain}
+		return term.Colored(m.State, term.Plain)
 	default:
-		return cell{m.State, red}
+		return term.Colored(m.State, term.Red)
 	}
 }
 

@@ -220,7 +220,7 @@ func TestStatusCommandsNameStuckMember(t *testing.T) {
 	warnings.addMemberProblems(&status)
 	problems := describeMemberProblems(&api.Cluster{}, &api.ClusterMember{Member: member, Diverged: true}, nil)
 
-	if len(warnings.lines) != 1 || !strings.HasPrefix(warnings.lines[0].text, "sp-2 can't connect to sp-3") {
+	if len(warnings.lines) != 1 || !strings.HasPrefix(warnings.lines[0].Text, "sp-2 can't connect to sp-3") {
 		t.Errorf("status warns %v, want the stuck member", warnings.lines)
 	}
 	if len(problems) != 2 || problems[0] != member.Stuck || !strings.HasPrefix(problems[1], "state differs") {

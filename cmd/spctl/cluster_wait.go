@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -52,7 +53,7 @@ func (c *cli) clusterWaitCommand() *cobra.Command {
 			resp, err := goal.await(ctx, fetch)
 			return printResponse(c, resp, err, func(cluster *api.Cluster) {
 				if goal.canStop != "" {
-					c.stdoutUnlessQuiet("the cluster can do without %s\n", printable(goal.canStop))
+					c.stdoutUnlessQuiet("the cluster can do without %s\n", term.Printable(goal.canStop))
 				} else {
 					c.stdoutUnlessQuiet("the cluster is healthy, with %s\n", units.FormatCount(cluster.Voters, "voter"))
 				}

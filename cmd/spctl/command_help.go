@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/flaghelp"
 )
 
@@ -51,7 +52,7 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 	width := c.textWidth()
 	printSection := func(title, body string) {
 		if body != "" {
-			c.printData("\n%s\n%s", c.colorize(bold, title+":"), body)
+			c.printData("\n%s\n%s", c.colorize(term.Bold, title+":"), body)
 		}
 	}
 
@@ -66,7 +67,7 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 	printSection("Flags", formatFlags(cmd.LocalFlags(), width))
 	printSection("Global flags", formatFlags(cmd.InheritedFlags(), width))
 	if !cmd.HasParent() {
-		printSection("Manual (spctl help TOPIC)", wrapText(strings.Join(helpTopics(), ", "), "  ", "  ", width))
+		printSection("Manual (spctl help TOPIC)", term.WrapText(strings.Join(helpTopics(), ", "), "  ", "  ", width))
 	}
 	if cmd.HasAvailableSubCommands() {
 		c.printData("\nFor a command's flags and examples: %s COMMAND --help\n", cmd.CommandPath())
@@ -81,9 +82,9 @@ func (c *cli) wrapDescription(description string, width int) string {
 		case line == "" || line[0] == ' ' || line[0] == '\t':
 			b.WriteString(strings.ReplaceAll(line, "\t", "  ") + "\n")
 		case c.termWidth > 0:
-			b.WriteString(wrapLine(line, "", width) + "\n")
+			b.WriteString(term.WrapLine(line, "", width) + "\n")
 		default:
-			b.WriteString(wrapText(line, "", "", width))
+			b.WriteString(term.WrapText(line, "", "", width))
 		}
 	}
 	return b.String()
@@ -91,7 +92,7 @@ func (c *cli) wrapDescription(description string, width int) string {
 
 func formatUsage(cmd *cobra.Command, width int) (usage string) {
 	if cmd.Runnable() {
-		usage = wrapText(cmd.UseLine(), "  ", "      ", width)
+		usage = term.WrapText(cmd.UseLine(), "  ", "      ", width)
 	}
 	if cmd.HasAvailableSubCommands() {
 		usage += "  " + cmd.CommandPath() + " COMMAND [flags]\n"
@@ -109,7 +110,7 @@ func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	var b strings.Builder
 	for _, cmd := range commands {
 		name := fmt.Sprintf("  %-*s  ", nameWidth, cmd.Name())
-		b.WriteString(wrapText(cmd.Short, name, strings.Repeat(" ", len(name)), width))
+		b.WriteString(term.WrapText(cmd.Short, name, strings.Repeat(" ", len(name)), width))
 	}
 	return b.String()
 }
@@ -124,7 +125,7 @@ func formatFlags(flags *pflag.FlagSet, width int) string {
 		_, description, _ := strings.Cut(afterName, "  ")
 		description = strings.TrimLeft(description, " ")
 		name := strings.TrimSuffix(line, description)
-		b.WriteString(wrapText(description, name, strings.Repeat(" ", len(name)), width))
+		b.WriteString(term.WrapText(description, name, strings.Repeat(" ", len(name)), width))
 	}
 	return b.String()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func (c *cli) doctorCommand() *cobra.Command {
@@ -50,16 +51,16 @@ func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines 
 // showHealthChecks prints a table of health checks. locationHeader is the title of the column that names the node or
 // machine. hintSep is printed between a check's result and its suggested fix.
 func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
-	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}, nameColumn: 1, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}, NameColumn: 1, EndsWithRemarks: true}
 	for i := range h.Checks {
 		check := &h.Checks[i]
 		location := check.Node + check.Machine // a check names a node or a machine, never both
-		t.addRow(levelCell(check.Level), check.Check, location, joinNonEmpty(hintSep, check.Text, check.Hint))
+		t.AddRow(levelCell(check.Level), check.Check, location, term.JoinNonEmpty(hintSep, check.Text, check.Hint))
 	}
 	c.printTable(t)
 }
 
 // levelColors maps the level of a health check to its color.
-var levelColors = map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}
+var levelColors = map[string]string{api.LevelOK: term.Green, api.LevelWarn: term.Yellow, api.LevelFail: term.Red}
 
-func levelCell(level string) cell { return cell{level, levelColors[level]} }
+func levelCell(level string) term.Cell { return term.Colored(level, levelColors[level]) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -55,15 +56,15 @@ type failedCheckGroup struct {
 // showFailedChecks prints one row for each distinct problem that spctl doctor found, followed by a summary line.
 func (c *cli) showFailedChecks(d *api.Diagnosis) {
 	faultyMachines := make(map[string]bool)
-	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}, nameColumn: 1, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}, NameColumn: 1, EndsWithRemarks: true}
 	listAll := c.format == formatWide
 	for _, group := range groupFailedChecks(d.Checks) {
 		for _, machine := range group.machines {
 			faultyMachines[machine] = true
 		}
-		found := joinNonEmpty(": ", group.Text, group.Hint)
+		found := term.JoinNonEmpty(": ", group.Text, group.Hint)
 		checkName := group.Check.Check
-		t.addRow(levelCell(group.Level), checkName, group.affectedHosts(listAll), found)
+		t.AddRow(levelCell(group.Level), checkName, group.affectedHosts(listAll), found)
 	}
 
 	if len(d.Checks) > 0 {

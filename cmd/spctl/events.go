@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 // These are the values of client.EventsAfter.Since that are not event IDs.
@@ -53,7 +54,7 @@ func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.Ev
 	req.Trouble = c.printRetrying // called before each retry while no node responds
 	return cl.Events(ctx, req, func(e client.StreamEvent) error {
 		if e.Gap != nil {
-			c.stderr("events after %s are no longer kept\n", printable(e.Gap.Since))
+			c.stderr("events after %s are no longer kept\n", term.Printable(e.Gap.Since))
 			return nil
 		}
 		if c.wantsJSONOrYAML() {
@@ -87,7 +88,7 @@ func (c *cli) eventLine(e *api.Event) string {
 	}
 	fields = append(fields, e.Text)
 
-	details := joinNonEmpty("  ", fields...)
+	details := term.JoinNonEmpty("  ", fields...)
 	heading := fmt.Sprintf("%-9s %s  %-19s ", e.ID, c.formatTime(e.Time), e.Type)
-	return c.joinOrStack(heading, printable(details))
+	return c.joinOrStack(heading, term.Printable(details))
 }

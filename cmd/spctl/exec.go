@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -151,7 +152,7 @@ func (c *cli) confirmExec(ctx context.Context, cl *client.Client, opts *execOpti
 		return err
 	}
 	if n := len(matched.Value.Machines); n > maxUnconfirmedMachines {
-		return c.confirm(ctx, fmt.Sprintf("Run %s on %d machines?", printable(opts.body.Command), n))
+		return c.confirm(ctx, fmt.Sprintf("Run %s on %d machines?", term.Printable(opts.body.Command), n))
 	}
 	return nil
 }
@@ -166,6 +167,6 @@ func (c *cli) printStartedRun(resp client.Answer[api.Run]) error {
 		c.printNames(id)
 		return nil
 	}
-	c.printNameOr(id, func() { c.stdout("started %s; see: %s\n", printable(id), commandHint("logs -f", id)) })
+	c.printNameOr(id, func() { c.stdout("started %s; see: %s\n", term.Printable(id), commandHint("logs -f", id)) })
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -91,7 +92,8 @@ func (c *cli) parseCommandWithoutDoubleDash(cmd *cobra.Command, words []string) 
 	if err != nil || len(rest) > 0 {
 		return nil, usageErrorf("%q could be an option of spctl or of the command", words[firstOption]).WithHint(hint)
 	}
-	c.stderr("! the command is %s, and the other options are spctl's; %s\n", printable(shellCommand(command)), hint)
+	c.stderr("! the command is %s, and the other options are spctl's; %s\n", term.Printable(shellCommand(command)),
+		hint)
 	return command, nil
 }
 

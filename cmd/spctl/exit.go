@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // These are spctl's exit codes. 0 means success.
@@ -103,7 +104,7 @@ func (c *cli) warnIfStaleOrAuthOff(err error) {
 		return // the error was printed as JSON, and standard error must stay valid JSON
 	}
 	if c.client.Stale() {
-		c.stderr("%s\n", c.colorize(red, "! "+c.staleResponseWarning()))
+		c.stderr("%s\n", c.colorize(term.Red, "! "+c.staleResponseWarning()))
 	}
 	if c.client.Unguarded() { // a node has authentication turned off
 		c.warnAuthOffOnce()
@@ -112,13 +113,13 @@ func (c *cli) warnIfStaleOrAuthOff(err error) {
 
 // printErrorJSON writes e to standard error in the API's JSON error format.
 func (c *cli) printErrorJSON(e *model.Error) {
-	text, _ := plaintext.JSONLine(api.NewProblem(e)) // it holds only text and numbers
+	text, _ := plain.JSONLine(api.NewProblem(e)) // it holds only text and numbers
 	_, _ = c.errOut.Write(text)
 }
 
 // printError writes e to standard error as text: first the message, then any detailed problems, and then the hint.
 func (c *cli) printError(e *model.Error) {
-	c.printLabeled(red, "error:", e.Message)
+	c.printLabeled(term.Red, "error:", e.Message)
 
 	for _, p := range e.Problems {
 		if p.Message == e.Message && p.Hint == e.Hint && p.Line == 0 {
@@ -132,14 +133,14 @@ func (c *cli) printError(e *model.Error) {
 		if p.Hint != "" {
 			text += " (" + p.Hint + ")"
 		}
-		c.stderr("  %s: %s\n", printable(position), printable(text))
+		c.stderr("  %s: %s\n", term.Printable(position), term.Printable(text))
 	}
 
 	if e.Hint == "" {
 		return
 	}
 	for line := range strings.SplitSeq(e.Hint, "\n") {
-		c.stderr("  %s\n", printable(line))
+		c.stderr("  %s\n", term.Printable(line))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
@@ -51,11 +52,11 @@ func (c *cli) explainCommand() *cobra.Command {
 			// Warn about flags that have no effect. Using both --job and --expr is an error, further down.
 			hasScheduleFlags := f.ScheduleText != (cronexpr.ScheduleText{})
 			if f.job != "" && !f.hasExpr && hasScheduleFlags {
-				c.printLabeled(yellow, "warning:", "--timezone, --day-match, --every and --except are ignored "+
+				c.printLabeled(term.Yellow, "warning:", "--timezone, --day-match, --every and --except are ignored "+
 					"with --job; to try a change, use --files DIR")
 			}
 			if f.job == "" && f.hasExpr && f.filesDir != "" {
-				c.printLabeled(yellow, "warning:",
+				c.printLabeled(term.Yellow, "warning:",
 					"--files is ignored with --expr; to explain a job in these files, use --job JOB")
 			}
 			switch {
@@ -126,7 +127,7 @@ func (c *cli) loadJobToExplain(dir, name string) (*model.Job, error) {
 		return nil, model.Errorf(model.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
 	}
 	if len(errs) > 0 {
-		c.printLabeled(yellow, "warning:", "these files can't be activated because of "+errorCount+
+		c.printLabeled(term.Yellow, "warning:", "these files can't be activated because of "+errorCount+
 			" elsewhere; see: "+commandHint("config check", dir))
 	}
 	return result.Jobs[i], nil

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
@@ -18,10 +19,11 @@ import (
 // backup".
 func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string, triggers []string) error {
 	for _, w := range explanation.Warnings {
-		c.printLabeled(yellow, "warning:", w)
+		c.printLabeled(term.Yellow, "warning:", w)
 	}
 	if explanation.Never && len(triggers) > 0 {
-		c.stdout("it has no scheduled time, and starts after %s\n", printable(strings.Join(triggers, ", and after ")))
+		c.stdout("it has no scheduled time, and starts after %s\n",
+			term.Printable(strings.Join(triggers, ", and after ")))
 		return nil
 	}
 	if explanation.Never {
@@ -42,16 +44,16 @@ func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string
 	// If the user's clock differs from the job's, show each time in both zones. The last column, "IN", says how soon
 	// the job is due.
 	const layout = "Mon 2006-01-02 15:04:05"
-	t := &table{header: []string{fmt.Sprintf("NEXT (%s)", zoneName), "IN"}}
+	t := &term.Table{Header: []string{fmt.Sprintf("NEXT (%s)", zoneName), "IN"}}
 	if zonesDiffer {
-		t.header = []string{fmt.Sprintf("NEXT (%s)", zoneLabel(userZone, explanation.Next)), "IN " + zoneName, "IN"}
+		t.Header = []string{fmt.Sprintf("NEXT (%s)", zoneLabel(userZone, explanation.Next)), "IN " + zoneName, "IN"}
 	}
 	for _, at := range explanation.Next {
 		dueIn := c.relativeTime(api.TimeOf(at))
 		if zonesDiffer {
-			t.addRow(at.In(userZone).Format(layout), at.In(jobZone).Format(layout+" -07:00"), dueIn)
+			t.AddRow(at.In(userZone).Format(layout), at.In(jobZone).Format(layout+" -07:00"), dueIn)
 		} else {
-			t.addRow(at.In(jobZone).Format(layout), dueIn)
+			t.AddRow(at.In(jobZone).Format(layout), dueIn)
 		}
 	}
 	c.printTable(t)
@@ -101,7 +103,7 @@ func (c *cli) showExcludedDays(days []cronexpr.SkippedDay, zoneSuffix string) {
 			span += ".." + days[count-1].Day
 		}
 		if !first.SkippedByRecurrence() { // the days between those of "every 2 weeks" are not listed
-			c.stdout("not on %s%s: %s\n", span, zoneSuffix, printable(reason))
+			c.stdout("not on %s%s: %s\n", span, zoneSuffix, term.Printable(reason))
 		}
 		days = days[count:]
 	}
@@ -130,7 +132,7 @@ func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers 
 // that only sets spctl's exit code.
 func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
-		c.printLabeled(red, "error:", e.Field+": "+e.Msg)
+		c.printLabeled(term.Red, "error:", e.Field+": "+e.Msg)
 
 		isAboutOtherFlag := slices.Contains([]string{"timezone", "every", "except"}, e.Field)
 		start, end := e.Offset, e.Offset+e.Len
@@ -138,14 +140,14 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 		if !isAboutOtherFlag && isWithinExpr && strings.TrimSpace(expr) != "" {
 			indent := strings.Repeat(" ", utf8.RuneCountInString(expr[:start]))
 			underline := strings.Repeat("^", max(utf8.RuneCountInString(expr[start:end]), 1))
-			fmt.Fprintf(c.errOut, "  %s\n  %s%s\n", printable(expr), indent, underline)
+			fmt.Fprintf(c.errOut, "  %s\n  %s%s\n", term.Printable(expr), indent, underline)
 		}
 
 		if e.Field == "except" {
 			c.stderr("  calendars are defined in configuration files: spctl jobs explain JOB --files DIR\n")
 		}
 		if e.Hint != "" {
-			c.stderr("  %s\n", printable(e.Hint))
+			c.stderr("  %s\n", term.Printable(e.Hint))
 		}
 	}
 	return silentExitError(exitInvalidConfig)

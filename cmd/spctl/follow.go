@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/sets"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
@@ -256,7 +257,7 @@ func (f *runFollower) printStateIfChanged(m *api.Machine, width int) {
 
 func (f *runFollower) printMachineState(m *api.Machine, width int) {
 	state := machineStateCell(m)
-	line := state.text
+	line := state.Text
 	switch {
 	case m.State == "ok":
 		line = "✓ ok"
@@ -275,7 +276,7 @@ func (f *runFollower) printMachineState(m *api.Machine, width int) {
 
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
-	f.c.stderr("%s  %s\n", f.c.padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
+	f.c.stderr("%s  %s\n", f.c.padMachineName(m.Machine, width), f.c.colorize(state.Color, term.Printable(line)))
 }
 
 // backOffOnTransientError lets a polling loop survive node restarts and leader elections. Call it after each request,

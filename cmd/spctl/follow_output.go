@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 // Each machine's output is read by a goroutine of its own, called a stream. A run can have thousands of machines, so a
@@ -142,17 +143,17 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 func (f *runFollower) newWriter(machine string, width int, omitPrefix bool) *lineWriter {
 	w := &lineWriter{out: f.c.out, mu: &f.outMu, sanitize: f.c.stdoutTTY && !f.raw}
 	if !omitPrefix {
-		w.prefix = f.c.colorize(faint, f.c.padMachineName(machine, width)+" │ ")
+		w.prefix = f.c.colorize(term.Faint, f.c.padMachineName(machine, width)+" │ ")
 	}
 	return w
 }
 
 // padMachineName fits a name to width, which is the result of machinePrefixWidth.
 func (c *cli) padMachineName(name string, width int) string {
-	name = printable(name)
+	name = term.Printable(name)
 	if !c.stdoutTTY {
 		name = text.Trim(name, maxPrefixWidth)
-	} else if displayWidth(name) > width {
+	} else if term.Width(name) > width {
 		name, _, _ = strings.Cut(name, ".")
 	}
 	return text.Pad(name, width, ' ')

@@ -2,11 +2,13 @@ package main
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/docs"
 	"github.com/syscollective/saltpeter/internal/text/suggest"
 )
@@ -122,4 +124,28 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	}
 	c.printData("%s", entry)
 	return nil
+}
+
+func renderManualPage(page string, width int, color bool) string {
+	return term.RenderMarkdown(page, width, color, formatManualLink)
+}
+
+// manualPageLink matches a link to another page of the manual, such as jobs.md#retry. It captures the page's name.
+var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
+
+// formatManualLink formats a Markdown link for a terminal, where it can't be clicked. The result is "label (URL)" for a
+// web link, "label (spctl help PAGE)" for a page of the manual, and otherwise just the label.
+func formatManualLink(label, destination string) string {
+	if match := manualPageLink.FindStringSubmatch(destination); match != nil {
+		topic := topicOfPage(match[1])
+		if label == match[1]+".md" { // a file name would mean nothing in a terminal
+			return "spctl help " + topic
+		}
+		return label + " (spctl help " + topic + ")"
+	}
+	isURL := strings.Contains(destination, "://")
+	if isURL && destination != label {
+		return label + " (" + destination + ")"
+	}
+	return label
 }

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/docs"
 )
 
@@ -65,10 +66,10 @@ func formatKeyEntry(title, row string) string {
 	}
 	fallback, isSetting := strings.CutSuffix(strings.TrimSpace(cells[1]), "†")
 	if isSetting {
-		fallback = joinNonEmpty(", or ", fallback, "the cluster's setting")
+		fallback = term.JoinNonEmpty(", or ", fallback, "the cluster's setting")
 	}
 	if fallback != "" {
 		fallback = "Default: " + fallback
 	}
-	return joinNonEmpty("\n\n", "## "+title+cells[0], strings.TrimSpace(cells[2]), fallback)
+	return term.JoinNonEmpty("\n\n", "## "+title+cells[0], strings.TrimSpace(cells[2]), fallback)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/suggest"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -76,10 +77,10 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 		return
 	}
 	for _, u := range notes.Unknown {
-		c.printNotices(joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions)))
+		c.printNotices(term.JoinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions)))
 	}
 	for _, job := range notes.RemovedJobs {
-		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", printable(job))
+		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", term.Printable(job))
 	}
 	if notes.OtherFailures {
 		c.printNotices(
@@ -127,7 +128,7 @@ func describeDurationTrend(t *api.Trend) string {
 		}
 		return label + formatDuration(time.Duration(millis)*time.Millisecond)
 	}
-	text := joinNonEmpty(", ",
+	text := term.JoinNonEmpty(", ",
 		formatIfKnown("", t.NowMillis),
 		formatIfKnown("a week ago ", t.WeekAgoMillis),
 		formatIfKnown("a month ago ", t.MonthAgoMillis),

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/bounded"
@@ -145,12 +146,12 @@ func (c *cli) printImportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
 		if n.Skipped {
 			omitted++
-			c.printLabeled(red, "left out:", n.String())
+			c.printLabeled(term.Red, "left out:", n.String())
 		}
 	}
 	for _, n := range notes {
 		if !n.Skipped {
-			c.printLabeled(yellow, "note:", n.String())
+			c.printLabeled(term.Yellow, "note:", n.String())
 		}
 	}
 	return omitted

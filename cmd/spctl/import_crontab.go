@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 	"github.com/syscollective/saltpeter/internal/sys/accounts"
 	"github.com/syscollective/saltpeter/internal/sys/bounded"
@@ -232,7 +233,7 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 		}
 	}
 	if withoutUser > 0 {
-		c.printLabeled(yellow, "note:",
+		c.printLabeled(term.Yellow, "note:",
 			"no user is set for "+units.FormatCount(withoutUser, "job")+": the jobs run as root unless you pass --user")
 	}
 
@@ -240,7 +241,7 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 	if hasUninspectedHost && len(jobs) > 0 {
 		const note = "cron also gave jobs the variables in /etc/environment, the limits in " +
 			"/etc/security/limits.conf and PAM's umask; to keep them, see: spctl help crontabs"
-		c.printLabeled(yellow, "note:", note)
+		c.printLabeled(term.Yellow, "note:", note)
 	}
 
 	omittedFiles := 0

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/bounded"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -108,7 +109,7 @@ func compoundExpression(targets string) string {
 // what was imported, such as "crontabs".
 func (c *cli) reportUnresponsiveMinions(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
-		c.printLabeled(red, "left out:", fmt.Sprintf("the %s of %s, which did not answer: %s",
+		c.printLabeled(term.Red, "left out:", fmt.Sprintf("the %s of %s, which did not answer: %s",
 			kind, units.FormatCount(len(f.unresponsive), "minion"), strings.Join(f.unresponsive, ", ")))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
@@ -100,20 +101,20 @@ func (c *cli) classifyJobCompatibility(
 }
 
 func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []model.Problem) {
-	colors := map[string]string{verdictAsBefore: green, verdictDifferent: yellow, verdictRefused: red}
+	colors := map[string]string{verdictAsBefore: term.Green, verdictDifferent: term.Yellow, verdictRefused: term.Red}
 	counts := map[string]int{}
 	var b strings.Builder
 	for _, j := range jobs {
 		counts[j.Verdict]++
-		fmt.Fprintf(&b, "%s  %s\n", printable(j.Name), c.colorize(colors[j.Verdict], j.Verdict))
+		fmt.Fprintf(&b, "%s  %s\n", term.Printable(j.Name), c.colorize(colors[j.Verdict], j.Verdict))
 		for _, p := range j.Why {
-			fmt.Fprintf(&b, "  %s\n", printable(p.String()))
+			fmt.Fprintf(&b, "  %s\n", term.Printable(p.String()))
 		}
 		fmt.Fprintf(&b, "  next (UTC): %s\n", formatStartTimes(j.Next))
 	}
 
 	for _, p := range otherProblems {
-		fmt.Fprintf(&b, "%s\n", printable(p.String()))
+		fmt.Fprintf(&b, "%s\n", term.Printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n",
 		units.FormatCount(len(jobs), "job"), counts[verdictAsBefore], counts[verdictDifferent], counts[verdictRefused])

@@ -97,7 +97,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	lastOK, duration := c.describeJobTrend(trend)
 	last := "-"
 	if j.LastRun != nil {
-		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).text + " " + c.relativeTime(j.LastRun.Claimed)
+		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).Text + " " + c.relativeTime(j.LastRun.Claimed)
 		isLastOK := trend != nil && trend.LastOK != nil && trend.LastOK.ID == j.LastRun.ID
 		if c.stdoutTTY && isLastOK {
 			lastOK = ""

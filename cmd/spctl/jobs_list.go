@@ -6,20 +6,21 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 func (c *cli) showJobs(jobs []api.Job) {
-	t := &table{
-		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
-		wideColumns: 2, // the last two columns appear only with -o wide
-		optional:    []string{"TOOK", "GROUP", "LAST"},
+	t := &term.Table{
+		Header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
+		WideColumns: 2, // the last two columns appear only with -o wide
+		Optional:    []string{"TOOK", "GROUP", "LAST"},
 	}
 	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
 	if hasDescriptions {
-		t.header = append(t.header, "DESCRIPTION")
-		t.wideColumns++
+		t.Header = append(t.Header, "DESCRIPTION")
+		t.WideColumns++
 	}
 
 	for i := range jobs {
@@ -29,7 +30,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 			firstLine, _, _ := strings.Cut(j.Description, "\n")
 			row = append(row, cmp.Or(firstLine, "-"))
 		}
-		t.addRow(row...)
+		t.AddRow(row...)
 	}
 	c.printTable(t)
 	for i := range jobs {
@@ -46,47 +47,47 @@ func hasOlderUnfinishedRun(j *api.Job) bool {
 func (c *cli) jobListRow(j *api.Job) []any {
 	last := "-"
 	elapsed := "-"
-	result := cell{"-", plain}
+	result := term.Colored("-", term.Plain)
 	if r := j.LastRun; r != nil {
 		last = c.relativeTime(r.Claimed)
 		elapsed = c.formatRunDuration(r)
 		result = runResultCell(r.AsStart())
 	}
 	if len(j.Problems) == 0 && hasFailuresFromOlderRuns(j) {
-		result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}
+		result = term.Colored(result.Text+", still fails on "+joinFirstNames(j.FailsOn), term.Red)
 	}
 	if j.FailuresEnded && j.LastRun != nil && j.LastRun.ID == j.LastEnd.ID {
-		result = cell{result.text + ", no longer failing", plain}
+		result = term.Colored(result.Text+", no longer failing", term.Plain)
 	}
 	if hasOlderUnfinishedRun(j) {
-		result.text += ", an older run is in progress"
+		result.Text += ", an older run is in progress"
 	}
 	if j.AwaitsRetry && j.LastRun != nil && !j.LastRun.AwaitsRetry() {
-		result.text += ", an older run waits for its retry"
+		result.Text += ", an older run waits for its retry"
 	}
 	for _, p := range j.Problems {
 		switch {
 		case p.Kind != api.JobProblemFailed:
-			result.text += ", " + p.Kind
+			result.Text += ", " + p.Kind
 		case !isFailedRunOf(j.LastRun, &p) || len(j.FailsElsewhere) > 0:
-			result.text += ", " + p.Text()
+			result.Text += ", " + p.Text()
 		}
-		result.color = red
+		result.Color = term.Red
 		if p.Known && j.Known == nil {
-			result.text += " (known)"
+			result.Text += " (known)"
 		}
 	}
 	if j.Known != nil { // a user has marked the failure as known
 		const maxReasonBytes = 60
-		reason := plaintext.Truncate(j.Known.Remark, maxReasonBytes)
-		result = cell{joinNonEmpty(", ", result.text+" (known)", reason), yellow}
+		reason := plain.Truncate(j.Known.Remark, maxReasonBytes)
+		result = term.Colored(term.JoinNonEmpty(", ", result.Text+" (known)", reason), term.Yellow)
 	}
 
 	next := c.nextRunCell(j)
-	if startsOnlyAfterOtherJobs(j) && next.text == j.Schedule.Words {
-		next.text = "when triggered" // the SCHEDULE column already names the other jobs
+	if startsOnlyAfterOtherJobs(j) && next.Text == j.Schedule.Words {
+		next.Text = "when triggered" // the SCHEDULE column already names the other jobs
 		if j.HeldBackBy != "" {
-			next = cell{"held back", yellow}
+			next = term.Colored("held back", term.Yellow)
 		}
 	}
 	return []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}

@@ -1,38 +1,41 @@
 package main
 
-import "github.com/syscollective/saltpeter/api"
+import (
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
+)
 
 // nextRunCell returns a table cell that says when a job is due next, or why it has no next scheduled time.
 // j.Next is the next scheduled start, and j.NextPlanned is the next manual one. Each is 0 if there is none.
-func (c *cli) nextRunCell(j *api.Job) cell {
+func (c *cli) nextRunCell(j *api.Job) term.Cell {
 	paused := isPaused(j)
 	resumesBeforeNext := paused && j.Paused.Until != 0 && j.Paused.Until <= j.Next
 	switch {
 	case isNextStartManual(j):
-		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
+		return term.Colored(c.relativeTime(j.NextPlanned)+" (planned)", term.Plain)
 	case resumesBeforeNext:
-		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
+		return term.Colored(c.relativeTime(j.Next)+" (paused now)", term.Yellow)
 	case paused:
-		return cell{"paused", yellow}
+		return term.Colored("paused", term.Yellow)
 	case startsOnlyAfterOtherJobs(j):
-		return cell{j.Schedule.Words, plain} // the schedule in English
+		return term.Colored(j.Schedule.Words, term.Plain) // the schedule in English
 	case j.Never: // the schedule has no future times
-		return cell{"never", yellow}
+		return term.Colored("never", term.Yellow)
 	default:
-		return cell{c.relativeTime(j.Next), plain}
+		return term.Colored(c.relativeTime(j.Next), term.Plain)
 	}
 }
 
 // jobNextStartLine says when the job starts next, and whether a pause or maintenance affects it.
 func (c *cli) jobNextStartLine(j *api.Job) string {
-	line := c.nextRunCell(j).text
+	line := c.nextRunCell(j).Text
 	if isPaused(j) {
 		if line != "paused" { // the line shows a start that the pause doesn't prevent, such as a planned one
 			line += "; paused"
 		}
 		line += " " + c.maintenanceDetails(j.Paused)
 	}
-	return joinNonEmpty("; ", line, describeMachineMaintenance(j))
+	return term.JoinNonEmpty("; ", line, describeMachineMaintenance(j))
 }
 
 // isPaused reports whether a pause of the job is active now.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -141,22 +142,22 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 	return printResponse(c, resp, err, func(k *api.Killed) {
 		switch {
 		case k.StartCanceled:
-			c.stdoutUnlessQuiet("the planned start %s is canceled\n", printable(run))
+			c.stdoutUnlessQuiet("the planned start %s is canceled\n", term.Printable(run))
 		case k.Killed == 0 && len(machines) > 0:
 			c.stdoutUnlessQuiet("nothing was killed: %s had already ended on %s\n",
-				printable(run), printable(joinNamesTruncated(machines, len(machines))))
+				term.Printable(run), term.Printable(joinNamesTruncated(machines, len(machines))))
 		case k.Killed == 0 && k.NoLongerAwaited > 0:
-			c.stdoutUnlessQuiet("%s had no command running\n", printable(run))
+			c.stdoutUnlessQuiet("%s had no command running\n", term.Printable(run))
 		case k.Killed == 0: // the run had no machines yet, or was waiting for a retry
 			c.stdoutUnlessQuiet("ended %s, which had no command running; see: %s\n",
-				printable(run), commandHint("runs show", run))
+				term.Printable(run), commandHint("runs show", run))
 		default:
 			c.stdoutUnlessQuiet("killing %s of %s; see: %s\n",
-				units.FormatCount(k.Killed, "machine"), printable(run), commandHint("runs machines", run))
+				units.FormatCount(k.Killed, "machine"), term.Printable(run), commandHint("runs machines", run))
 		}
 		if len(k.StillRebooting) > 0 {
 			c.stdoutUnlessQuiet("the reboot of %s goes on unwatched: check that it ends well\n",
-				printable(joinFirstNames(k.StillRebooting)))
+				term.Printable(joinFirstNames(k.StillRebooting)))
 		}
 		if k.NoLongerAwaited > 0 {
 			c.stdoutUnlessQuiet("stopped waiting for %s to catch up\n", units.FormatCount(k.NoLongerAwaited, "machine"))
@@ -189,7 +190,7 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 	if count == 0 { // the kill applies to every machine that has no result yet
 		count = countUnfinishedMachines(r)
 	}
-	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.FormatCount(count, "machine")))
+	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", term.Printable(r.ID), units.FormatCount(count, "machine")))
 }
 
 // confirm asks a yes/no question and returns an error unless the user answers yes. Without a terminal, it returns nil

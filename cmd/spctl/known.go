@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func (c *cli) knownFailureCommand() *cobra.Command {
@@ -46,12 +47,12 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 			return printResponse(c, resp, err, func(marked *api.KnownJob) {
 				switch {
 				case off:
-					c.stdout("the failure of %s is not marked as known\n", printable(job))
+					c.stdout("the failure of %s is not marked as known\n", term.Printable(job))
 				case marked.Known == nil:
-					c.stdout("%s has no open problem, so nothing was marked\n", printable(job))
+					c.stdout("%s has no open problem, so nothing was marked\n", term.Printable(job))
 				default:
 					c.stdout("the open problems of %s are marked as known, each until it ends%s\n",
-						printable(job), c.markExpirySuffix(marked.Known))
+						term.Printable(job), c.markExpirySuffix(marked.Known))
 				}
 			})
 		}),
@@ -76,5 +77,6 @@ func (c *cli) describeKnownFailure(known *api.Known) string {
 	if known == nil {
 		return ""
 	}
-	return joinNonEmpty(": ", "by "+known.By+" at "+c.formatTime(known.Since)+c.markExpirySuffix(known), known.Remark)
+	return term.JoinNonEmpty(": ", "by "+known.By+" at "+c.formatTime(known.Since)+c.markExpirySuffix(known),
+		known.Remark)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 // maxPartialLine is how many bytes of a line spctl buffers before it prints them without waiting for the newline.
@@ -103,7 +104,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 func (w *lineWriter) writeLine() error {
 	text := string(w.partial)
 	if w.sanitize {
-		text = sanitizeLine(text)
+		text = term.SanitizeLine(text)
 	}
 	_, err := fmt.Fprintf(w.out, "%s%s\n", w.prefix, text)
 	w.partial = w.partial[:0]

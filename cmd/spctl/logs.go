@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -95,8 +96,8 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 
 	for i := range slices.Backward(runs.Items) {
 		r := &runs.Items[i]
-		heading := fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)
-		c.stderrUnlessQuiet("%s\n", c.colorize(blue, heading))
+		heading := fmt.Sprintf("▶ %s %s %s", term.Printable(r.ID), c.formatTime(r.Claimed), r.State)
+		c.stderrUnlessQuiet("%s\n", c.colorize(term.Blue, heading))
 		if err := c.showLogs(ctx, cl, r, f); err != nil {
 			return err
 		}
@@ -139,10 +140,10 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	}
 	switch {
 	case len(machines) == 0 && countBeforeFilter > 0:
-		c.stderrUnlessQuiet("run %s is %s, and no machine failed\n", printable(run.ID), run.State)
+		c.stderrUnlessQuiet("run %s is %s, and no machine failed\n", term.Printable(run.ID), run.State)
 		return nil
 	case len(machines) == 0:
-		c.stderrUnlessQuiet("run %s is %s and has no machines\n", printable(run.ID), run.State)
+		c.stderrUnlessQuiet("run %s is %s and has no machines\n", term.Printable(run.ID), run.State)
 		return nil
 	case f.raw && len(machines) > 1:
 		return rawFlagManyMachinesError(machines)
@@ -171,7 +172,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 
 	if !slices.ContainsFunc(machines, mayHaveStarted) {
 		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: %s\n",
-			printable(run.ID), run.State, commandHint("why", run.Job))
+			term.Printable(run.ID), run.State, commandHint("why", run.Job))
 	}
 	return nil
 }
@@ -179,10 +180,10 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 // printDroppedBytes prints how many bytes of a machine's output are missing.
 func (c *cli) printDroppedBytes(m *api.Machine) {
 	if m.Stored == 0 { // output_limit can't be the cause, because it always keeps the beginning
-		c.stderr("%s: %s of output are missing\n", printable(m.Machine), formatSize(m.LeftOut))
+		c.stderr("%s: %s of output are missing\n", term.Printable(m.Machine), formatSize(m.LeftOut))
 		return
 	}
-	c.stderr("%s: %s of output were dropped (output_limit)\n", printable(m.Machine), formatSize(m.LeftOut))
+	c.stderr("%s: %s of output were dropped (output_limit)\n", term.Printable(m.Machine), formatSize(m.LeftOut))
 }
 
 // These are the reasons why a run's output is gone. Each completes the sentence "the output was ...".
@@ -207,7 +208,7 @@ func outputDropReason(run *api.Run) string {
 func (c *cli) printOutputDropReason(run *api.Run) {
 	if run.OutputDropped {
 		c.stderr("the output of run %s was %s; its results are kept: %s\n",
-			printable(run.ID), outputDropReason(run), commandHint("runs machines", run.ID))
+			term.Printable(run.ID), outputDropReason(run), commandHint("runs machines", run.ID))
 	}
 }
 
@@ -227,11 +228,11 @@ func (c *cli) machinePrefixWidth(machines []api.Machine) int {
 	width, hostWidth := 0, 0
 	hosts := map[string]bool{}
 	for i := range machines {
-		name := printable(machines[i].Machine)
+		name := term.Printable(machines[i].Machine)
 		host, _, _ := strings.Cut(name, ".")
 		hosts[host] = true
-		width = max(width, displayWidth(name))
-		hostWidth = max(hostWidth, displayWidth(host))
+		width = max(width, term.Width(name))
+		hostWidth = max(hostWidth, term.Width(host))
 	}
 
 	switch {
@@ -273,7 +274,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	latest := &lastResponse.Value // with -m, the run may be unfinished
 	failed := latest.Final() && !isRunOK(latest)
 	if failed && !f.raw && !c.wantsJSONOrYAML() {
-		c.stderr("run %s is %s\n", printable(latest.ID), latest.State)
+		c.stderr("run %s is %s\n", term.Printable(latest.ID), latest.State)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -36,13 +37,13 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 func (c *cli) findNewestRun(ctx context.Context, cl *client.Client, job string) *api.Run {
 	newest, _ := fetchNewestRun(ctx, cl, job) // the caller reports the run as missing
 	if newest != nil {
-		c.stderr("newest run of %s: %s\n", printable(job), printable(newest.ID))
+		c.stderr("newest run of %s: %s\n", term.Printable(job), term.Printable(newest.ID))
 	}
 	return newest
 }
 
 func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
-	c.stderr("job %s has not run yet: waiting for its first run\n", printable(job))
+	c.stderr("job %s has not run yet: waiting for its first run\n", term.Printable(job))
 	var etag string // the version of the last response; the node holds each request until that changes
 	lastResponse := c.now()
 	for {
@@ -96,7 +97,7 @@ func (c *cli) selectRunWithFailures(
 			c.relativeTime(failed.Claimed), commandHint("logs", failed.ID, "--failed"))
 		return newest, nil
 	}
-	c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
+	c.stderr("no machine failed in it; showing %s\n", term.Printable(c.runSummaryLine(failed)))
 	return failed, nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -90,11 +91,11 @@ func (c *cli) rankFailingMachines(
 }
 
 func (c *cli) showMachineRanking(r *api.MachineRanking) {
-	t := &table{
-		header:      []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
-		wideColumns: 1,
-		nameColumn:  1,
-		optional:    []string{"RANK"},
+	t := &term.Table{
+		Header:      []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
+		WideColumns: 1,
+		NameColumn:  1,
+		Optional:    []string{"RANK"},
 	}
 	for _, m := range r.Machines {
 		// List the jobs in which the machine failed alone, that is, while nearly all other machines succeeded.
@@ -103,12 +104,12 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 		jobs := ""
 		named := min(m.AloneJobCount, len(m.Jobs), maxNamedJobs)
 		for _, j := range m.Jobs[:named] {
-			jobs = joinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
+			jobs = term.JoinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
 		}
 		if m.AloneJobCount > named {
 			jobs += " and " + units.FormatCount(m.AloneJobCount-named, "other job")
 		}
-		t.addRow(m.Rank, m.Machine, m.Alone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
+		t.AddRow(m.Rank, m.Machine, m.Alone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
 	}
 
 	if r.Total == 0 {
@@ -126,22 +127,22 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 }
 
 func (c *cli) showFleet(machines []api.FleetMachine) {
-	t := &table{
-		header:          []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"},
-		wideColumns:     2,
-		endsWithRemarks: true,
-		optional:        []string{"LAST RUN"},
+	t := &term.Table{
+		Header:          []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"},
+		WideColumns:     2,
+		EndsWithRemarks: true,
+		Optional:        []string{"LAST RUN"},
 	}
 	for _, m := range machines {
 		state := machineStateCell(&api.Machine{State: m.State})
 		if m.State == "" {
-			state = cell{}
+			state = term.Cell{}
 		}
 		note := m.Maintenance
 		if m.Rebooting != nil {
-			note = joinNonEmpty(" · ", "rebooting "+c.rebootingNote(m.Rebooting), note)
+			note = term.JoinNonEmpty(" · ", "rebooting "+c.rebootingNote(m.Rebooting), note)
 		}
-		t.addRow(m.Machine, c.relativeTime(m.Heard), m.Run, state, cell{note, yellow}, m.Host, m.Wrapper)
+		t.AddRow(m.Machine, c.relativeTime(m.Heard), m.Run, state, term.Colored(note, term.Yellow), m.Host, m.Wrapper)
 	}
 	c.printTable(t)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func (c *cli) maintenanceCommand() *cobra.Command {
@@ -44,17 +45,17 @@ func (c *cli) listMaintenance(ctx context.Context, cl *client.Client, _ []string
 	// A pause keeps a job from starting too. The note is optional, so an error is ignored.
 	paused, _ := fetchJobNames(ctx, cl, url.Values{"state": {"paused"}})
 	if names := slices.Sorted(maps.Keys(paused)); len(names) > 0 && !c.wantsJSONOrYAML() {
-		c.stderrUnlessQuiet("paused: %s\n", printable(joinNamesTruncated(names, len(names))))
+		c.stderrUnlessQuiet("paused: %s\n", term.Printable(joinNamesTruncated(names, len(names))))
 	}
 	return nil
 }
 
 func (c *cli) showMaintenanceWindows(windows []api.Window) {
-	t := &table{
-		header:          []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"},
-		nameColumn:      1,
-		endsWithRemarks: true,
-		optional:        []string{"SINCE", "BY"},
+	t := &term.Table{
+		Header:          []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"},
+		NameColumn:      1,
+		EndsWithRemarks: true,
+		Optional:        []string{"SINCE", "BY"},
 	}
 	for i := range windows {
 		w := &windows[i]
@@ -66,7 +67,7 @@ func (c *cli) showMaintenanceWindows(windows []api.Window) {
 		if w.File {
 			by = "configuration files"
 		}
-		t.addRow(cell{w.Scope, yellow}, w.Name, c.relativeTime(w.From), until, by, w.Reason)
+		t.AddRow(term.Colored(w.Scope, term.Yellow), w.Name, c.relativeTime(w.From), until, by, w.Reason)
 	}
 	c.printTable(t)
 }
@@ -138,9 +139,9 @@ func describeScope(scope, name string) string {
 		return "everything"
 	}
 	if strings.Contains(name, ",") {
-		return scope + "s " + printable(strings.ReplaceAll(name, ",", ", "))
+		return scope + "s " + term.Printable(strings.ReplaceAll(name, ",", ", "))
 	}
-	return scope + " " + printable(name)
+	return scope + " " + term.Printable(name)
 }
 
 func (c *cli) maintenanceOffCommand() *cobra.Command {
@@ -193,7 +194,7 @@ func (c *cli) showMaintenanceEnded(scope, name string, result *api.Lifted) {
 func (c *cli) showEndedWindows(result *api.Lifted, force bool) {
 	if force || len(result.Ended) > 1 || len(result.Active) > 0 {
 		for i := range result.Ended {
-			c.stdoutUnlessQuiet("ended: %s\n", printable(c.maintenanceLine(&result.Ended[i])))
+			c.stdoutUnlessQuiet("ended: %s\n", term.Printable(c.maintenanceLine(&result.Ended[i])))
 		}
 	}
 }

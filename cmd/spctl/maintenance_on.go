@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -138,7 +139,7 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
 	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
-		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
+		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), term.Printable(reason))
 	c.warnAboutShortened("maintenance", m.Shortened)
 	c.printMaintenanceImpact(scope, m)
 }
@@ -147,7 +148,7 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 func (c *cli) warnAboutShortened(kind string, shortened []api.Window) {
 	for i := range shortened {
 		old := &shortened[i]
-		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
+		origin := term.JoinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
 		c.printNotices("this shortens the " + kind + " for " + describeScope(old.Scope, old.Name) + ", which " + origin)
 	}
 }
@@ -174,10 +175,10 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 			next[i] = covers.Next[i].Job + " " + c.formatShortTime(covers.Next[i].At)
 		}
 		c.stderrUnlessQuiet("starts of %s %s, first: %s\n",
-			units.FormatCount(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+			units.FormatCount(covers.Jobs, "job"), effect, term.Printable(strings.Join(next, ", ")))
 	}
 
-	ids := printable(units.JoinNames(covers.RunIDs, covers.Runs, maxExamples))
+	ids := term.Printable(units.JoinNames(covers.RunIDs, covers.Runs, maxExamples))
 	switch {
 	case covers.Runs == 1:
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
@@ -185,7 +186,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", covers.Runs, ids)
 	}
 	for _, id := range covers.Stopping {
-		c.stderrUnlessQuiet("%s will begin no further batch or reboot during the maintenance\n", printable(id))
+		c.stderrUnlessQuiet("%s will begin no further batch or reboot during the maintenance\n", term.Printable(id))
 	}
 	if covers.Waiting > 0 {
 		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/docs"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 func TestRenderManualPage(t *testing.T) {
@@ -56,7 +56,7 @@ func TestManualPagesFitTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, color := range []bool{false, true} {
-			for line := range strings.Lines(plaintext.StripEscapes(renderManualPage(string(page), 80, color))) {
+			for line := range strings.Lines(plain.StripEscapes(renderManualPage(string(page), 80, color))) {
 				content := strings.TrimSpace(line)
 				isCode := line[0] == ' ' && strings.Contains(string(page), content)
 				if !isCode && strings.Contains(content, " ") {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -47,14 +48,14 @@ func (c *cli) showNotifications(n *api.Notifications) {
 		return
 	}
 
-	t := &table{header: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
+	t := &term.Table{Header: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
 	for i := range n.Channels {
 		ch := &n.Channels[i]
-		waiting := cell{fmt.Sprint(ch.Waiting), plain}
+		waiting := term.Colored(fmt.Sprint(ch.Waiting), term.Plain)
 		if ch.Waiting > 0 {
-			waiting.color = yellow
+			waiting.Color = term.Yellow
 		}
-		t.addRow(ch.Name, ch.Kind, ch.To, waiting, c.relativeTime(ch.Last))
+		t.AddRow(ch.Name, ch.Kind, ch.To, waiting, c.relativeTime(ch.Last))
 	}
 	c.printTable(t)
 	for i := range n.Channels {
@@ -98,41 +99,41 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 	}
 
 	c.stdout("\n")
-	t := &table{
-		header:     []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"},
-		nameColumn: noNameColumn,
-		optional:   []string{"RUN"},
+	t := &term.Table{
+		Header:     []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"},
+		NameColumn: term.NoNameColumn,
+		Optional:   []string{"RUN"},
 	}
 	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if hasUndelivered {
-		t.header = append(t.header, "NOT SENT TO")
+		t.Header = append(t.Header, "NOT SENT TO")
 	}
 
 	for i := range recent {
 		n := &recent[i]
 		jobOrText := cmp.Or(n.Job, n.Text)
 		sentTo := strings.Join(n.Told(), ", ")
-		waitsFor := cell{strings.Join(n.Waiting, ", "), yellow}
+		waitsFor := term.Colored(strings.Join(n.Waiting, ", "), term.Yellow)
 		cells := []any{c.relativeTime(n.Time), notificationKindCell(n), jobOrText, n.Run, sentTo, waitsFor}
 		if hasUndelivered {
-			cells = append(cells, cell{strings.Join(n.NotTold, ", "), red})
+			cells = append(cells, term.Colored(strings.Join(n.NotTold, ", "), term.Red))
 		}
-		t.addRow(cells...)
+		t.AddRow(cells...)
 	}
 	c.printTable(t)
 }
 
 // notificationKindCell returns a table cell that says what a notification is about.
-func notificationKindCell(n *api.Notification) cell {
+func notificationKindCell(n *api.Notification) term.Cell {
 	switch {
 	case n.Over: // an alert has ended
-		return cell{n.OverText(), green}
+		return term.Colored(n.OverText(), term.Green)
 	case n.UpdateText() != "":
-		return cell{n.UpdateText(), yellow}
+		return term.Colored(n.UpdateText(), term.Yellow)
 	case n.Kind == "output": // a job's output, which is not a problem
-		return cell{n.Kind, plain}
+		return term.Colored(n.Kind, term.Plain)
 	default:
-		return cell{n.Kind, red}
+		return term.Colored(n.Kind, term.Red)
 	}
 }
 
@@ -141,12 +142,12 @@ func notificationKindCell(n *api.Notification) cell {
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {
 	resp, err := cl.TestChannel(ctx, args[0]) // printResponse handles err
 	allSent := true
-	t := &table{header: []string{"NODE", "TEST MESSAGE"}}
+	t := &term.Table{Header: []string{"NODE", "TEST MESSAGE"}}
 	for _, n := range resp.Value.Nodes {
 		if n.Problem == "" {
-			t.addRow(n.Node, cell{"sent", green})
+			t.AddRow(n.Node, term.Colored("sent", term.Green))
 		} else {
-			t.addRow(n.Node, cell{"not sent: " + n.Problem, red})
+			t.AddRow(n.Node, term.Colored("not sent: "+n.Problem, term.Red))
 			allSent = false
 		}
 	}

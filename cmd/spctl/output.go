@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/jsonyaml"
 )
 
@@ -49,7 +50,7 @@ func (c *cli) printNameOr(name string, showText func()) {
 
 func (c *cli) printNames(names ...string) {
 	for _, name := range names {
-		c.printData("%s\n", printable(name))
+		c.printData("%s\n", term.Printable(name))
 	}
 }
 
@@ -92,7 +93,7 @@ func (c *cli) printWarnings(warnings ...string) {
 		if i+1 < len(warnings) {
 			warning = c.withoutRepeatedAdvice(warning, warnings[i+1])
 		}
-		c.stdout("%s\n", c.colorize(yellow, "! "+printable(warning)))
+		c.stdout("%s\n", c.colorize(term.Yellow, "! "+term.Printable(warning)))
 	}
 }
 
@@ -109,19 +110,19 @@ func (c *cli) withoutRepeatedAdvice(line, next string) string {
 // warn prints each warning to standard error.
 func (c *cli) warn(warnings ...string) {
 	for _, text := range warnings {
-		c.stderr("%s\n", c.colorize(yellow, "! "+printable(text)))
+		c.stderr("%s\n", c.colorize(term.Yellow, "! "+term.Printable(text)))
 	}
 }
 
 // printLabeled prints one line to standard error: a colored label, such as "error:", followed by text.
 func (c *cli) printLabeled(color, label, text string) {
-	c.stderr("%s %s\n", c.colorize(color, label), printable(text))
+	c.stderr("%s %s\n", c.colorize(color, label), term.Printable(text))
 }
 
 // printNotices prints each notice to standard error, after a yellow "!".
 func (c *cli) printNotices(notices ...string) {
 	for _, text := range notices {
-		c.printLabeled(yellow, "!", text)
+		c.printLabeled(term.Yellow, "!", text)
 	}
 }
 

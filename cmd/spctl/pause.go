@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -26,7 +27,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 			resp, err := cl.Pause(ctx, job, client.Span{For: duration, Reason: reason})
 			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(p *api.Pause) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: %s\n",
-					printable(job), c.maintenancePeriodText(&p.Window), commandHint("jobs resume", job))
+					term.Printable(job), c.maintenancePeriodText(&p.Window), commandHint("jobs resume", job))
 				c.warnAboutShortened("pause", p.Shortened)
 				c.warnAboutPlannedStarts(ctx, cl, job)
 			})
@@ -49,11 +50,11 @@ func (c *cli) resumeCommand() *cobra.Command {
 			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(result *api.Lifted) {
 				switch {
 				case len(result.Active) > 0:
-					c.stdoutUnlessQuiet("%s stays paused\n", printable(job))
+					c.stdoutUnlessQuiet("%s stays paused\n", term.Printable(job))
 				case result.Lifted == 0:
-					c.stdoutUnlessQuiet("%s was not paused\n", printable(job))
+					c.stdoutUnlessQuiet("%s was not paused\n", term.Printable(job))
 				default:
-					c.stdoutUnlessQuiet("%s is resumed\n", printable(job))
+					c.stdoutUnlessQuiet("%s is resumed\n", term.Printable(job))
 				}
 				c.showEndedWindows(result, force)
 				c.warnAboutRemainingWindows(result)

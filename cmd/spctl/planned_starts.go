@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -69,13 +70,13 @@ func (c *cli) printNewPlannedStart(p *api.PlannedManualStart) {
 	case c.quiet || !c.isForPeople():
 		c.printNames(p.ID)
 		if !p.IsPending() {
-			c.stderr("%s\n", printable(c.describePlannedStartState(p)))
+			c.stderr("%s\n", term.Printable(c.describePlannedStartState(p)))
 		}
 	case p.IsPending():
 		c.stdout("planned %s for %s\ncancel it with: %s\n",
-			printable(p.ID), c.formatAbsAndRelativeTime(p.At), commandHint("kill", p.ID))
+			term.Printable(p.ID), c.formatAbsAndRelativeTime(p.At), commandHint("kill", p.ID))
 	default:
-		c.stdout("%s\n", printable(c.describePlannedStartState(p)))
+		c.stdout("%s\n", term.Printable(c.describePlannedStartState(p)))
 	}
 	c.printNotices(p.Warnings...)
 }
@@ -171,7 +172,7 @@ func plannedStartDetails(p *api.PlannedManualStart) string {
 	if len(p.Subset) > 0 {
 		machines = "on " + joinFirstNames(p.Subset)
 	}
-	return joinNonEmpty(" · ", machines, formatParameters(p.Parameters), p.Note)
+	return term.JoinNonEmpty(" · ", machines, formatParameters(p.Parameters), p.Note)
 }
 
 // showPlannedStartsOfJob prints a job's planned starts as part of "spctl jobs show".
@@ -180,7 +181,7 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 		p := &starts[i]
 		c.printFields([]field{
 			{"Planned", p.ID + " at " + c.formatAbsAndRelativeTime(p.At)},
-			{"", joinNonEmpty(" · ", "by "+p.Actor, plannedStartDetails(p))},
+			{"", term.JoinNonEmpty(" · ", "by "+p.Actor, plannedStartDetails(p))},
 		})
 		for _, warning := range p.Warnings {
 			c.printFields([]field{{"", "! " + warning}})
@@ -227,11 +228,11 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 }
 
 func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
-	t := &table{header: []string{"RUN", "AT", "BY", "DETAILS"}, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"RUN", "AT", "BY", "DETAILS"}, EndsWithRemarks: true}
 	for i := range starts {
 		p := &starts[i]
 		details := append([]string{plannedStartDetails(p)}, p.Warnings...)
-		t.addRow(p.ID, c.formatTime(p.At), p.Actor, joinNonEmpty(" · ", details...))
+		t.AddRow(p.ID, c.formatTime(p.At), p.Actor, term.JoinNonEmpty(" · ", details...))
 	}
 	c.printTable(t)
 }

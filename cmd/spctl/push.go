@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -93,10 +94,11 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	}
 	c.showConfigChanges(title, preview.Changes, c.describeChangedKeys(preview))
 	for _, name := range preview.DroppedFiles {
-		c.stdoutUnlessQuiet("%s\n", c.colorize(red, "- file "+printable(name)))
+		c.stdoutUnlessQuiet("%s\n", c.colorize(term.Red, "- file "+term.Printable(name)))
 	}
 	if names := preview.PartlyCompared; len(names) > 0 {
-		c.stdoutUnlessQuiet("compared only as far as a viewer may read: %s\n", printable(strings.Join(names, ", ")))
+		c.stdoutUnlessQuiet("compared only as far as a viewer may read: %s\n",
+			term.Printable(strings.Join(names, ", ")))
 	}
 	if c.outErr != nil {
 		return c.outErr // don't push changes that the user could not see
@@ -167,7 +169,7 @@ func checkNoFileDropped(preview *api.ConfigPushed) error {
 func settingSubjects(changes *api.ConfigChanges, kind string) (subjects []string) {
 	for _, change := range changes.SettingChanges {
 		if change.Kind == kind {
-			subjects = append(subjects, printable(change.Subject()))
+			subjects = append(subjects, term.Printable(change.Subject()))
 		}
 	}
 	return subjects
@@ -240,30 +242,30 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, detail
 	var lines []string
 	add := func(color, symbol string, names ...string) {
 		for _, name := range names {
-			lines = append(lines, c.colorize(color, symbol+" "+printable(name))+details[name])
+			lines = append(lines, c.colorize(color, symbol+" "+term.Printable(name))+details[name])
 		}
 	}
-	add(green, "+", changes.Added...)
-	add(yellow, "~", changes.Changed...)
+	add(term.Green, "+", changes.Added...)
+	add(term.Yellow, "~", changes.Changed...)
 	// LeftOut counts the jobs that the node omitted from its response.
 	shown := min(len(lines), maxChangesShown)
 	if more := len(lines) - shown + changes.LeftOut; more > 0 {
 		lines = append(lines[:shown], fmt.Sprintf("and %d more; -o json lists them", more))
 	}
-	add(red, "-", changes.Removed...)
+	add(term.Red, "-", changes.Removed...)
 
-	add(green, "+", settingSubjects(changes, "added")...)
-	add(yellow, "~", settingSubjects(changes, "changed")...)
-	add(red, "-", settingSubjects(changes, "removed")...)
+	add(term.Green, "+", settingSubjects(changes, "added")...)
+	add(term.Yellow, "~", settingSubjects(changes, "changed")...)
+	add(term.Red, "-", settingSubjects(changes, "removed")...)
 	if changes.Settings && len(changes.SettingChanges) == 0 { // an older node doesn't name them
-		add(yellow, "~", "saltpeter_config")
+		add(term.Yellow, "~", "saltpeter_config")
 	}
 	if changes.Maintenance {
-		add(yellow, "~", "saltpeter_maintenance")
+		add(term.Yellow, "~", "saltpeter_maintenance")
 	}
 
 	if changes.Deletes != (api.Deletion{}) {
-		lines = append(lines, c.colorize(red, "- history: "+historyDeletionText(changes.Deletes)))
+		lines = append(lines, c.colorize(term.Red, "- history: "+historyDeletionText(changes.Deletes)))
 	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }
@@ -271,7 +273,7 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, detail
 // describeChangedKeys returns the details for showConfigChanges: the changed keys, their values, and the next starts.
 func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
 	describe := func(v api.ChangedValue) string {
-		return printable(cmp.Or(v.Old, "not set") + " -> " + cmp.Or(v.New, "not set"))
+		return term.Printable(cmp.Or(v.Old, "not set") + " -> " + cmp.Or(v.New, "not set"))
 	}
 	texts := map[string]string{}
 	for _, v := range preview.Details["saltpeter_config"].Values {
@@ -279,7 +281,7 @@ func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
 	}
 	for name, keys := range preview.Keys {
 		if len(keys) > 0 {
-			texts[name] = ": " + printable(strings.Join(keys, ", "))
+			texts[name] = ": " + term.Printable(strings.Join(keys, ", "))
 		}
 	}
 	for i, job := range slices.Concat(preview.Changes.Added, preview.Changes.Changed) {
@@ -287,9 +289,9 @@ func (c *cli) describeChangedKeys(preview *api.ConfigPushed) map[string]string {
 		for _, v := range details.Values {
 			value := describe(v)
 			if isAdded := i < len(preview.Changes.Added); isAdded {
-				value = printable(v.New)
+				value = term.Printable(v.New)
 			}
-			texts[job] += "\n    " + printable(v.Key) + ": " + value
+			texts[job] += "\n    " + term.Printable(v.Key) + ": " + value
 		}
 		var starts []string
 		for _, start := range details.NextStarts {

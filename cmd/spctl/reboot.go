@@ -2,6 +2,7 @@ package main
 
 import (
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -11,7 +12,7 @@ func rebootPolicyLine(r *api.Reboot) string {
 		return ""
 	}
 	wait := "waits up to " + units.FormatSeconds(r.Timeout) + " for the machine"
-	return joinNonEmpty(" · if: ", r.Command, r.If) + " · " + joinNonEmpty(" and for: ", wait, r.Check)
+	return term.JoinNonEmpty(" · if: ", r.Command, r.If) + " · " + term.JoinNonEmpty(" and for: ", wait, r.Check)
 }
 
 // rebootingMachinesLine names the run's machines that are rebooting, and says for how long.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -255,7 +256,7 @@ func (c *cli) showReport(report *periodReport) error {
 	if len(report.Shorter) > 0 {
 		incompleteJobs := slices.Sorted(maps.Keys(report.Shorter))
 		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n",
-			printable(joinFirstNames(incompleteJobs)))
+			term.Printable(joinFirstNames(incompleteJobs)))
 	}
 
 	c.showFailedSection(report)

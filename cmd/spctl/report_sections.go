@@ -7,8 +7,9 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -43,11 +44,11 @@ func (c *cli) showFailedSection(report *periodReport) {
 }
 
 func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
-	t := &table{
-		nameColumn:      noNameColumn,
-		header:          []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
-		endsWithRemarks: true,
-		optional:        []string{"FIRST"},
+	t := &term.Table{
+		NameColumn:      term.NoNameColumn,
+		Header:          []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
+		EndsWithRemarks: true,
+		Optional:        []string{"FIRST"},
 	}
 	shown := groups
 	var omitted []api.FailedRunGroup
@@ -56,14 +57,14 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 	for i := range shown {
 		g := &shown[i]
-		t.addRow(g.Job, jobStateCell(g.JobState), g.Count, c.formatMinute(g.First), c.formatMinute(g.Last),
+		t.AddRow(g.Job, jobStateCell(g.JobState), g.Count, c.formatMinute(g.First), c.formatMinute(g.Last),
 			formatRunResult(g.Newest.AsStart()), c.describeFailureGroup(g))
 	}
 	c.printTable(t)
 	if len(omitted) > 0 {
 		const noPrefix = ""
-		line := printable(describeOmittedGroups(shown, omitted))
-		c.stdoutUnlessQuiet("%s", wrapText(line, noPrefix, noPrefix, c.textWidth()))
+		line := term.Printable(describeOmittedGroups(shown, omitted))
+		c.stdoutUnlessQuiet("%s", term.WrapText(line, noPrefix, noPrefix, c.textWidth()))
 	}
 }
 
@@ -123,14 +124,14 @@ func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
 	return line + " Also still failing: " + units.JoinNames(failing, len(failing), maxOmittedJobNames)
 }
 
-func jobStateCell(state string) cell {
+func jobStateCell(state string) term.Cell {
 	switch state {
 	case api.JobStateFailing:
-		return cell{state, red}
+		return term.Colored(state, term.Red)
 	case model.RunOK.String():
-		return cell{state, green}
+		return term.Colored(state, term.Green)
 	default:
-		return cell{state, yellow}
+		return term.Colored(state, term.Yellow)
 	}
 }
 
@@ -145,15 +146,15 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	// it as the state of the newest run.
 	message := g.Line
 	if c.format != formatWide {
-		message = plaintext.ElideMiddle(message, maxReportMessageBytes)
+		message = plain.ElideMiddle(message, maxReportMessageBytes)
 	}
 	switch {
 	case g.State == model.Failed.String() && g.Code != 0: // without a code, the run failed as a whole
 		message = api.FailureText(g.State, g.Code, message)
 	case g.State != g.Newest.State && !strings.HasPrefix(message, g.State):
-		message = joinNonEmpty(": ", g.State, message)
+		message = term.JoinNonEmpty(": ", g.State, message)
 	}
-	message = joinNonEmpty(": ", g.Machine, message)
+	message = term.JoinNonEmpty(": ", g.Machine, message)
 
 	// Append the remarks.
 	if g.Newest.Cause == model.CauseExec { // a one-off command has no job by which to find the run
@@ -166,10 +167,10 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 		message += "; no longer failing on " + g.Machine
 	}
 	if names := g.JobFailsElsewhere; len(names) > 0 {
-		message = joinNonEmpty("; also ", message, "still failing on "+joinFirstNames(names))
+		message = term.JoinNonEmpty("; also ", message, "still failing on "+joinFirstNames(names))
 	}
 	if g.JobKnown != nil {
-		message = joinNonEmpty("; ", message, "marked as known "+c.describeKnownFailure(g.JobKnown))
+		message = term.JoinNonEmpty("; ", message, "marked as known "+c.describeKnownFailure(g.JobKnown))
 	}
 	return message
 }
@@ -194,7 +195,7 @@ func (c *cli) showProblemsSection(report *periodReport) {
 
 	c.stdoutUnlessQuiet("\nOther open problems\n")
 	for _, line := range lines {
-		c.stdout("%s\n", printable(line))
+		c.stdout("%s\n", term.Printable(line))
 	}
 }
 
@@ -202,7 +203,7 @@ func (c *cli) showProblemsSection(report *periodReport) {
 func (c *cli) showHeldBackSection(holdsBack map[string][]string) {
 	var lines []string
 	for _, job := range slices.Sorted(maps.Keys(holdsBack)) {
-		lines = append(lines, printable(describeWaitingJobs(holdsBack[job], job)))
+		lines = append(lines, term.Printable(describeWaitingJobs(holdsBack[job], job)))
 	}
 	if c.format != formatWide {
 		lines = shortenProblemLines(lines)
@@ -219,7 +220,8 @@ func (c *cli) showDepartures(jobsByMachine map[string][]string) {
 		parts = append(parts, machine+" ("+c.joinNamesUnlessWide(jobsByMachine[machine], 2)+")")
 	}
 	if len(parts) > 0 {
-		c.stdoutUnlessQuiet("\nMachines that left jobs: %s\n", printable(c.joinNamesUnlessWide(parts, maxNamesListed)))
+		c.stdoutUnlessQuiet("\nMachines that left jobs: %s\n",
+			term.Printable(c.joinNamesUnlessWide(parts, maxNamesListed)))
 	}
 }
 

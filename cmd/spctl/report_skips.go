@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -20,10 +21,10 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		return
 	}
 
-	t := &table{
-		header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
-		endsWithRemarks: true,
-		optional:        []string{"FIRST"},
+	t := &term.Table{
+		Header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
+		EndsWithRemarks: true,
+		Optional:        []string{"FIRST"},
 	}
 	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail
@@ -32,7 +33,8 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 			job = units.FormatCount(total, "job")
 			detail = joinNamesTruncated(g.jobs, total)
 		}
-		t.addRow(job, cell{g.Reason, yellow}, g.Count, c.formatMinute(g.First), c.formatMinute(g.Last), detail)
+		t.AddRow(job, term.Colored(g.Reason, term.Yellow), g.Count, c.formatMinute(g.First), c.formatMinute(g.Last),
+			detail)
 	}
 	c.printTable(t)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func (c *cli) resourcesCommand() *cobra.Command {
@@ -25,28 +26,28 @@ func (c *cli) resourcesCommand() *cobra.Command {
 // showResources prints one row for each run that holds or waits for a resource. A resource has a number of slots, which
 // limits how many commands may use it at the same time.
 func (c *cli) showResources(all []api.ResourceUse) {
-	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}, nameColumn: noNameColumn}
+	t := &term.Table{Header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}, NameColumn: term.NoNameColumn}
 	for i := range all {
 		r := &all[i]
-		t.names = append(t.names, r.Name)
+		t.Names = append(t.Names, r.Name)
 		slots := r.Most
 		used := fmt.Sprintf("%d of %d", r.Used, slots)
 		if r.PerMachine {
 			used = fmt.Sprintf("%d, %d per machine", r.Used, slots)
 		}
 		if len(r.Holders) == 0 && len(r.Waiting) == 0 {
-			t.addRow(r.Name, used, "-", "-", "-")
+			t.AddRow(r.Name, used, "-", "-", "-")
 		}
 		for _, p := range r.Holders {
 			if p.Machines > p.Lost {
-				t.addRow(r.Name, used, p.Run, p.Machines-p.Lost, cell{"running", blue})
+				t.AddRow(r.Name, used, p.Run, p.Machines-p.Lost, term.Colored("running", term.Blue))
 			}
 			if p.Lost > 0 {
-				t.addRow(r.Name, used, p.Run, p.Lost, cell{"lost", red})
+				t.AddRow(r.Name, used, p.Run, p.Lost, term.Colored("lost", term.Red))
 			}
 		}
 		for _, p := range r.Waiting {
-			t.addRow(r.Name, used, p.Run, p.Machines, cell{"waiting", yellow})
+			t.AddRow(r.Name, used, p.Run, p.Machines, term.Colored("waiting", term.Yellow))
 		}
 	}
 	c.printTable(t)

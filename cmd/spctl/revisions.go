@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -38,7 +39,7 @@ func (c *cli) configReloadCommand() *cobra.Command {
 func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloaded], err error) error {
 	err = printResponse(c, resp, err, func(reloaded *api.Reloaded) {
 		problems := config.Format(reloaded.Problems)
-		leader := printable(reloaded.Node)
+		leader := term.Printable(reloaded.Node)
 		jobs := units.FormatCount(reloaded.Jobs, "job")
 		since := c.formatTime(reloaded.Since)
 		if reloaded.InForce {
@@ -50,7 +51,7 @@ func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloa
 		}
 
 		if reloaded.Here != nil { // the responding node's own files differ from the active ones
-			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
+			c.stderr("%s\n", c.colorize(term.Yellow, "! "+term.Printable(localFilesWarning(reloaded))))
 		}
 		c.warnAboutOutdatedRuns(ctx, anyJob)
 	})
@@ -103,10 +104,10 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 		return nil
 	}
 
-	t := &table{
-		header:          []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED", "CHANGES"},
-		endsWithRemarks: true,
-		optional:        []string{"REMOVED", "CHANGED", "ADDED"},
+	t := &term.Table{
+		Header:          []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED", "CHANGES"},
+		EndsWithRemarks: true,
+		Optional:        []string{"REMOVED", "CHANGED", "ADDED"},
 	}
 	for _, r := range list.Items {
 		from := r.Node
@@ -123,7 +124,7 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 		} else if hasNames {
 			changes = r.ChangesText()
 		}
-		t.addRow(r.Revision, c.formatTime(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed, changes)
+		t.AddRow(r.Revision, c.formatTime(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed, changes)
 	}
 	c.printTable(t)
 	if list.Next != "" {

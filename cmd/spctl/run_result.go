@@ -5,19 +5,20 @@ import (
 	"strconv"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runResultCell returns a run's result in the color of its state.
-func runResultCell(r *api.Run) cell {
-	color := red
+func runResultCell(r *api.Run) term.Cell {
+	color := term.Red
 	switch {
 	case isRunOK(r):
-		color = green
+		color = term.Green
 	case !r.Final():
-		color = blue
+		color = term.Blue
 	}
-	return cell{formatRunResult(r), color}
+	return term.Colored(formatRunResult(r), color)
 }
 
 func isRunOK(r *api.Run) bool { return r.State == model.RunOK.String() }
@@ -56,7 +57,7 @@ func formatRunResult(r *api.Run) string {
 		return "ok on " + formatCountOfTotal(succeeded, allMachines) + skippedSuffix
 	case r.State == model.RunKilled.String() || r.State == model.RunFailed.String():
 		details := failureCounts.Text(formatCountOfTotal, strconv.Itoa) // such as "on 1 of 6, 4 not started"
-		return joinNonEmpty(" ", r.State, details)
+		return term.JoinNonEmpty(" ", r.State, details)
 	default:
 		return r.State
 	}

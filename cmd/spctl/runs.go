@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -78,40 +79,40 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 
 // runsTable returns a table of runs. Two columns show when a run was created: STARTED as a relative time, and BEGAN as
 // an absolute time.
-func (c *cli) runsTable(runs []api.Run) *table {
-	t := &table{
-		header: []string{
+func (c *cli) runsTable(runs []api.Run) *term.Table {
+	t := &term.Table{
+		Header: []string{
 			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN",
 		},
-		wideColumns:     5, // GROUP and the columns after it appear only with -o wide
-		endsWithRemarks: true,
-		optional:        []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
+		WideColumns:     5, // GROUP and the columns after it appear only with -o wide
+		EndsWithRemarks: true,
+		Optional:        []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
 	}
 	for i := range runs {
 		r := &runs[i]
-		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), runResultCell(r),
+		t.AddRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), runResultCell(r),
 			c.runNotesText(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
 }
 
 // addMachineColumns adds one machine's result in each run to t, which must be the runsTable of the same runs.
-func (c *cli) addMachineColumns(t *table, runs []api.Run) {
-	column := len(t.header) - t.wideColumns // after NOTE
-	t.header = slices.Insert(t.header, column, "THIS MACHINE", "CODE", "TOOK HERE")
-	t.optional = append(t.optional, "NOTE", "TOOK HERE")
-	t.endsWithRemarks = false
+func (c *cli) addMachineColumns(t *term.Table, runs []api.Run) {
+	column := len(t.Header) - t.WideColumns // after NOTE
+	t.Header = slices.Insert(t.Header, column, "THIS MACHINE", "CODE", "TOOK HERE")
+	t.Optional = append(t.Optional, "NOTE", "TOOK HERE")
+	t.EndsWithRemarks = false
 
 	for i := range runs {
 		m := cmp.Or(runs[i].Machine, &api.Machine{}) // a page of the list from an older node has no machine
-		cells := newRow(machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended))
-		t.rows[i].cells = slices.Insert(t.rows[i].cells, column, cells...)
+		t.InsertCells(i, column,
+			machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended))
 	}
 }
 
 // runNotesText returns the text of the NOTE column for a run.
 func (c *cli) runNotesText(r *api.Run) string {
-	return joinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note,
+	return term.JoinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note,
 		cmp.Or(r.Text, formatUnusualFailureCounts(r)), c.retryStatusLine(r), missedRunLine(r),
 		waitBeforeStartText(r), r.JobChangeText())
 }

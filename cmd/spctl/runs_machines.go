@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -29,34 +30,34 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 }
 
 func (c *cli) showMachines(machines []api.Machine) {
-	t := &table{
-		header: []string{
+	t := &term.Table{
+		Header: []string{
 			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
 		},
-		wideColumns:     4, // the last four are shown only with -o wide
-		endsWithRemarks: true,
-		optional:        []string{"OUTPUT", "STARTED"},
+		WideColumns:     4, // the last four are shown only with -o wide
+		EndsWithRemarks: true,
+		Optional:        []string{"OUTPUT", "STARTED"},
 	}
 	for i := range machines {
 		m := &machines[i]
-		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
+		t.AddRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
 			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored),
-			joinNonEmpty(" · ", c.rebootingNote(m.Rebooting), machineNotes(m)),
+			term.JoinNonEmpty(" · ", c.rebootingNote(m.Rebooting), machineNotes(m)),
 			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
 	}
 	c.printTable(t)
 }
 
-func machineStateCell(m *api.Machine) cell {
+func machineStateCell(m *api.Machine) term.Cell {
 	switch {
 	case m.State == "ok":
-		return cell{m.State, green}
+		return term.Colored(m.State, term.Green)
 	case !m.Final():
-		return cell{m.ShownState(), blue}
+		return term.Colored(m.ShownState(), term.Blue)
 	case isSkippedState(m.State):
-		return cell{m.State, yellow}
+		return term.Colored(m.State, term.Yellow)
 	}
-	return cell{m.State, red}
+	return term.Colored(m.State, term.Red)
 }
 
 // isSkippedState reports whether state means that a machine took no part in its run.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/suggest"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -89,13 +90,13 @@ func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 	})
 	c.printFields(executedCommandFields(r, detail))
 	c.printFields([]field{
-		{"Why", joinNonEmpty("; ", missedRunLine(r), r.Text)},
+		{"Why", term.JoinNonEmpty("; ", missedRunLine(r), r.Text)},
 		{"Scheduled", scheduled},
 		{"Planned", planned},
 		{"Claimed", claimed},
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
-		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), waitBeforeStartText(r))},
+		{"Took", term.JoinNonEmpty("; ", c.formatRunDuration(r), waitBeforeStartText(r))},
 		{byLabel, describeStartedBy(r)},
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
@@ -131,9 +132,9 @@ func describeStartedBy(r *api.Run) string {
 	// If an earlier run triggered this one, name that run. r.Actor would only name the scheduler.
 	switch r.Cause {
 	case model.CauseRetry:
-		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
+		return term.JoinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
 	case model.CauseAfter:
-		return joinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
+		return term.JoinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
 	default:
 		return r.Actor + " (" + r.Cause + ", " + r.Origin + ")"
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -87,22 +88,22 @@ func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStat
 }
 
 func (c *cli) showSaltStates(all *api.SaltStates) {
-	t := &table{
-		header:          []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
-		wideColumns:     2, // the last two appear only with -o wide
-		nameColumn:      noNameColumn,
-		endsWithRemarks: true,
-		optional:        []string{"RUNS"},
+	t := &term.Table{
+		Header:          []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
+		WideColumns:     2, // the last two appear only with -o wide
+		NameColumn:      term.NoNameColumn,
+		EndsWithRemarks: true,
+		Optional:        []string{"RUNS"},
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
 		if s.Result != api.StateError { // an error has no ID
-			t.names = append(t.names, s.ID)
+			t.Names = append(t.Names, s.ID)
 		}
-		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
+		t.AddRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
 			c.formatSaltStateMachines(s), s.CauseText(), strings.Join(s.Jobs, ", "), s.LastRun)
 	}
-	if len(t.rows) > 0 {
+	if t.Len() > 0 {
 		c.printTable(t)
 	}
 	c.reportOmittedSaltStates(all, "raise --limit")
@@ -122,12 +123,12 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 		c.stderr("the list of Salt states is incomplete: %v\n", err)
 	}
 
-	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, EndsWithRemarks: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]
-		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.formatSaltStateMachines(s), s.CauseText())
+		t.AddRow(saltStateResultCell(s), s.Function, s.ID, c.formatSaltStateMachines(s), s.CauseText())
 	}
-	if len(t.rows) > 0 {
+	if t.Len() > 0 {
 		c.stdout("\n")
 		c.printTable(t)
 	}
@@ -146,14 +147,14 @@ func (c *cli) reportOmittedSaltStates(all *api.SaltStates, advice string) {
 	}
 }
 
-func saltStateResultCell(s *api.SaltState) cell {
+func saltStateResultCell(s *api.SaltState) term.Cell {
 	switch s.Result {
 	case api.StateChanged:
-		return cell{text: s.Result}
+		return term.Cell{Text: s.Result}
 	case api.StateWouldChange:
-		return cell{text: s.Result, color: yellow}
+		return term.Cell{Text: s.Result, Color: term.Yellow}
 	default:
-		return cell{text: s.Result, color: red}
+		return term.Cell{Text: s.Result, Color: term.Red}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -103,13 +104,14 @@ func (c *cli) searchCommand() *cobra.Command {
 }
 
 func (c *cli) showFoundRun(r *api.FoundRun) {
-	state := c.colorize(runResultCell(&r.Run).color, r.Run.State)
-	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), state,
+	state := c.colorize(runResultCell(&r.Run).Color, r.Run.State)
+	c.stdout("%s  %s  %s on %s\n", term.Printable(r.Run.ID), state,
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
-		origin := fmt.Sprintf("  %s  %s  %s  ", c.formatTime(l.Time), printable(l.Machine), formatStateAndExitCode(l))
-		c.stdoutVerbatim(c.joinOrStack(origin, printable(l.Line)) + "\n")
+		origin := fmt.Sprintf("  %s  %s  %s  ", c.formatTime(l.Time), term.Printable(l.Machine),
+			formatStateAndExitCode(l))
+		c.stdoutVerbatim(c.joinOrStack(origin, term.Printable(l.Line)) + "\n")
 	}
 	if more := r.Matches - len(r.Lines); more > 0 && len(r.Lines) > 0 {
 		c.stdout("  and %d more\n", more)
@@ -137,7 +139,7 @@ func (c *cli) reportSearchOutcome(
 
 	c.printFilterNotes(end.Notes)
 	if end.NextCursor != "" {
-		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
+		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", term.Printable(end.NextCursor))
 	}
 	c.printMissingOutput(end.Missing)
 	if (f.since != "" || !found) && !end.NothingDeleted {

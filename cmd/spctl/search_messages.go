@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -63,7 +64,7 @@ func (c *cli) showMessageGroups(all *api.Messages) {
 func (c *cli) showMessageGroup(m *api.Message) {
 	example := &m.Examples[0]
 	text := cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example))
-	c.printNameOr(text, func() { c.showMessageWithOrigin(printable(text), m) })
+	c.printNameOr(text, func() { c.showMessageWithOrigin(term.Printable(text), m) })
 }
 
 func (c *cli) showMessageWithOrigin(text string, m *api.Message) {
@@ -83,9 +84,9 @@ func (c *cli) showMessageWithOrigin(text string, m *api.Message) {
 		period = first + " to " + period
 	}
 
-	c.stdout("%s\n  %s of %s on %s\n  %s; last: %s\n", text, units.FormatCount(m.Runs, "run"), printable(jobs),
-		printable(machines), period, printable(example.Run))
+	c.stdout("%s\n  %s of %s on %s\n  %s; last: %s\n", text, units.FormatCount(m.Runs, "run"), term.Printable(jobs),
+		term.Printable(machines), period, term.Printable(example.Run))
 	if c.format == formatWide {
-		c.stdout("  %s; last on %s\n", units.FormatCount(m.Lines, "line"), printable(example.Machine))
+		c.stdout("  %s; last on %s\n", units.FormatCount(m.Lines, "line"), term.Printable(example.Machine))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -43,24 +44,24 @@ func (c *cli) showShadowWarnings(comparison *shadowComparison, startedByBoth int
 		c.stderrUnlessQuiet("%s\n", c.colorize(color, "! "+fmt.Sprintf(format, args...)))
 	}
 	if startedByBoth > 0 {
-		warn(red, "both schedulers made %s: remove the files of the groups you took over from the other scheduler",
+		warn(term.Red, "both schedulers made %s: remove the files of the groups you took over from the other scheduler",
 			units.FormatCount(startedByBoth, "start"))
 	}
 	lastRecordAt, dueAfterLastRecord := comparison.Last, comparison.After
 	if dueAfterLastRecord > 0 {
-		warn(yellow,
+		warn(term.Yellow,
 			"the other scheduler's records end at %s, with %s due since: it has stopped, or this is an old copy",
 			c.formatTime(lastRecordAt), units.FormatCount(dueAfterLastRecord, "start"))
 	}
 	if len(comparison.Unknown) > 0 {
-		warn(yellow, "the other scheduler also starts jobs that this cluster doesn't have: %s",
-			printable(strings.Join(comparison.Unknown, ", ")))
+		warn(term.Yellow, "the other scheduler also starts jobs that this cluster doesn't have: %s",
+			term.Printable(strings.Join(comparison.Unknown, ", ")))
 	}
 }
 
 // showShadowFindings prints two tables: the counts for each job that has findings, and the newest findings.
 func (c *cli) showShadowFindings(comparison *shadowComparison) {
-	jobs := &table{header: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
+	jobs := &term.Table{Header: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
 	var all []shadow.Finding
 	for i := range comparison.Jobs {
 		j := &comparison.Jobs[i]
@@ -75,7 +76,7 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 		missed := j.result.CountProblem(shadow.Missed)
 		late := j.result.CountProblem(shadow.Late)
 		duplicated := j.result.CountProblem(shadow.Duplicate)
-		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, missed, late, maxDelay, duplicated)
+		jobs.AddRow(j.Job, j.Due, j.Made, j.Skipped, missed, late, maxDelay, duplicated)
 	}
 	if len(all) == 0 {
 		return
@@ -93,13 +94,13 @@ const maxFindingsShown = 50
 // place.
 func (c *cli) showNewestFindings(all []shadow.Finding) {
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
-	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}, nameColumn: noNameColumn}
+	findings := &term.Table{Header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}, NameColumn: term.NoNameColumn}
 	for _, f := range all[:min(len(all), maxFindingsShown)] {
 		description := f.What
 		if maxDelaySeconds := f.Late; maxDelaySeconds > 0 {
 			description += " by up to " + formatRoughDuration(time.Duration(maxDelaySeconds*float64(time.Second)))
 		}
-		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
+		findings.AddRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
 			c.formatShortTime(api.TimeOf(f.Last)))
 	}
 

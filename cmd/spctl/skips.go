@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -88,14 +89,14 @@ func (c *cli) fetchSkippedRuns(ctx context.Context, cl *client.Client, query url
 
 // showSkipsWithJobColumn prints a table of skipped starts that may belong to different jobs.
 func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
-	t := &table{
-		header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
-		endsWithRemarks: true,
-		optional:        []string{"FIRST"},
+	t := &term.Table{
+		Header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
+		EndsWithRemarks: true,
+		Optional:        []string{"FIRST"},
 	}
 	for i := range skips {
 		s := &skips[i]
-		t.addRow(s.Job, cell{s.Reason, yellow}, s.Count, c.formatShortTime(s.First),
+		t.AddRow(s.Job, term.Colored(s.Reason, term.Yellow), s.Count, c.formatShortTime(s.First),
 			c.formatShortTime(s.Last), s.Detail)
 	}
 	c.printTable(t)
@@ -103,10 +104,10 @@ func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
 
 // showSkips prints a table of one job's skipped starts.
 func (c *cli) showSkips(skips []api.Skip) {
-	t := &table{header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}, EndsWithRemarks: true}
 	for i := range skips {
 		s := &skips[i]
-		t.addRow(cell{s.Reason, yellow}, s.Count, c.formatTime(s.First), c.formatTime(s.Last), s.Detail)
+		t.AddRow(term.Colored(s.Reason, term.Yellow), s.Count, c.formatTime(s.First), c.formatTime(s.Last), s.Detail)
 	}
 	c.printTable(t)
 }

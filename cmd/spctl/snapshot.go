@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -73,8 +74,8 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 		return c.printValue(backupInfo{path, metadata, checked.totals})
 	}
 	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n",
-		printable(metadata.Cluster), metadata.Epoch,
-		c.formatTime(api.Time(metadata.Created)), printable(metadata.Node), printable(metadata.Program))
+		term.Printable(metadata.Cluster), metadata.Epoch,
+		c.formatTime(api.Time(metadata.Created)), term.Printable(metadata.Node), term.Printable(metadata.Program))
 	c.printBackupSummary("Holds    ", checked) // padded to align with the lines above
 	return nil
 }
@@ -86,7 +87,7 @@ func (c *cli) printBackupSummary(prefix string, b verifiedBackup) {
 		output = "output " + formatSize(b.totals.Output)
 	}
 	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n",
-		printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
+		term.Printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
 		units.FormatCount(b.about.Jobs, "job"), units.FormatCount(b.about.Runs, "run"),
 		units.FormatCount(b.about.Targets, "machine"),
 		output, b.totals.SHA256)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/storage/backup"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 	"github.com/syscollective/saltpeter/internal/text/units"
@@ -105,10 +106,11 @@ func (c *cli) showRestoreProgress(ctx context.Context, cl *client.Client, parts 
 func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
 	currentIndex := plan.Before // the cluster's Raft log index
-	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster),
+	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n",
+		term.Printable(plan.Cluster),
 		currentIndex, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
 	if about.Cluster != plan.Cluster {
-		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
+		c.stderr("The backup is from another cluster: %s.\n", term.Printable(about.Cluster))
 		c.stderr("Keep that cluster's hosts OFF. Once maintenance ends here, this copy competes with it for every " +
 			"start, and some commands can run twice. In a drill, leave maintenance on.\n")
 	}
@@ -158,7 +160,7 @@ func (c *cli) confirmByTyping(ctx context.Context, description, expectedText str
 		return conflictErrorf("this needs confirmation").
 			WithHint("there is no terminal to ask on: give -y")
 	}
-	c.stderr("Type %s to continue (%s): ", description, printable(expectedText))
+	c.stderr("Type %s to continue (%s): ", description, term.Printable(expectedText))
 	answer, err := c.readLine(ctx)
 	if err == nil && answer != expectedText {
 		c.stderr("\n")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -52,7 +53,7 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 		origin = "pushed by " + s.Actor
 	}
 	c.stdout("revision %d: %s, with %s, since %s\n",
-		s.Revision, printable(origin), units.FormatCount(s.Jobs, "job"), c.formatTime(s.Since))
+		s.Revision, term.Printable(origin), units.FormatCount(s.Jobs, "job"), c.formatTime(s.Since))
 
 	var differing []string
 	for _, n := range s.Nodes {
@@ -79,15 +80,15 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 
 	if reloaded.Changes != nil {
 		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
-			reloaded.Revision, printable(reloaded.Node))
+			reloaded.Revision, term.Printable(reloaded.Node))
 		c.showConfigChanges(title, reloaded.Changes, nil) // nil: don't list each job's changed keys
 		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
 		if differingNodes := reloaded.Others; len(differingNodes) > 0 {
 			others := strings.Join(differingNodes, ", ")
-			warning := printable(others) + ": files differ from those of " + printable(reloaded.Node)
-			c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+warning))
+			warning := term.Printable(others) + ": files differ from those of " + term.Printable(reloaded.Node)
+			c.stderrUnlessQuiet("%s\n", c.colorize(term.Yellow, "! "+warning))
 		}
 	}
 
@@ -111,7 +112,7 @@ func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid
 	err := printResponse(c, preview, nil, func(reloaded *api.Reloaded) {
 		text := "nothing was changed"
 		if invalid {
-			text += fmt.Sprintf(": the files of the leader, %s, have errors", printable(reloaded.Node))
+			text += fmt.Sprintf(": the files of the leader, %s, have errors", term.Printable(reloaded.Node))
 		}
 		c.stdout("%s%s\n", config.Format(reloaded.Problems), text)
 	})

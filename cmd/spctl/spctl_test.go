@@ -24,6 +24,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
@@ -674,7 +675,7 @@ func TestColor(t *testing.T) {
 			processEnv: processEnv{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }},
 			color:      test.flag,
 		}
-		if got := c.colorize(red, "x") != "x"; got != test.want {
+		if got := c.colorize(term.Red, "x") != "x"; got != test.want {
 			t.Errorf("%+v: colorized = %v, want the opposite", test, got)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -188,7 +189,7 @@ func idempotentStartCommandLine(req client.Start, extraOptions ...string) string
 		options = append(options, "--note", req.Note)
 	}
 	options = append(options, extraOptions...)
-	return joinNonEmpty(" ", commandHint("start", req.Job, options...), formatParameters(req.Parameters))
+	return term.JoinNonEmpty(" ", commandHint("start", req.Job, options...), formatParameters(req.Parameters))
 }
 
 // followStartedRun prints a run's progress until it finishes. If the run does not succeed, spctl exits with exitFailed.
@@ -196,7 +197,8 @@ func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *
 	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
 	if !c.wantsJSONOrYAML() {
-		c.stderrUnlessQuiet("%s %s by %s\n", c.colorize(blue, "▶"), printable(started.ID), printable(started.Actor))
+		c.stderrUnlessQuiet("%s %s by %s\n", c.colorize(term.Blue, "▶"), term.Printable(started.ID),
+			term.Printable(started.Actor))
 	}
 	run, err := c.followAttempts(ctx, cl, started)
 	if err != nil {
@@ -282,10 +284,11 @@ func (c *cli) warnIfRunContinues(run string, err error) error {
 
 // printRunResult prints a one-line summary of a finished run to standard error.
 func (c *cli) printRunResult(r *api.Run) {
-	symbol := c.colorize(red, "✗")
+	symbol := c.colorize(term.Red, "✗")
 	if isRunOK(r) {
-		symbol = c.colorize(green, "✓")
+		symbol = c.colorize(term.Green, "✓")
 	}
-	text := joinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatRunDuration(r)
-	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, waitBeforeStartText(r), c.retryStatusLine(r))))
+	text := term.JoinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatRunDuration(r)
+	c.stderr("%s %s\n", symbol,
+		term.Printable(term.JoinNonEmpty("; ", text, waitBeforeStartText(r), c.retryStatusLine(r))))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
@@ -166,8 +167,8 @@ func (c *cli) printReusedParameters(ctx context.Context, req client.Start) {
 	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		parent, err := cl.Run(ctx, req.Parent)
 		if err == nil && len(parent.Value.Parameters) > 0 {
-			c.stderrUnlessQuiet("using the parameters of %s: %s\n", printable(req.Parent),
-				printable(formatParameters(parent.Value.Parameters)))
+			c.stderrUnlessQuiet("using the parameters of %s: %s\n", term.Printable(req.Parent),
+				term.Printable(formatParameters(parent.Value.Parameters)))
 		}
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/suggest"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -36,7 +37,7 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 		return explainJobNotFound(jobCtx, cl, req.Job, err)
 	}
 	if warning := rebootWarning(&job.Value); warning != "" {
-		c.stderr("%s\n", printable(warning))
+		c.stderr("%s\n", term.Printable(warning))
 		hasWarning = true
 	}
 	if !c.stdoutTTY { // a script may be reading the output
@@ -55,7 +56,7 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	if n > 0 {
 		where = units.FormatCount(n, "machine")
 	}
-	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), where, when))
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", term.Printable(req.Job), where, when))
 }
 
 // countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,

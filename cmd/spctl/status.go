@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -52,7 +53,8 @@ func findFailingJobs(ctx context.Context, cl *client.Client, s *api.Status) []ap
 
 func (c *cli) showStatus(s *api.Status, failingJobs []api.JobSummary) {
 	line := func(name, format string, args ...any) {
-		c.printBesideLabel(c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
+		c.printBesideLabel(c.colorize(term.Faint, fmt.Sprintf("%-11s", name)),
+			term.Printable(fmt.Sprintf(format, args...)))
 	}
 
 	uptime := "-"
@@ -77,7 +79,7 @@ func (c *cli) showStatus(s *api.Status, failingJobs []api.JobSummary) {
 	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRunLine(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
 	if s.Launcher.Kind != "" {
-		line("Launcher", "%s", joinNonEmpty(" · ", s.Launcher.Kind, s.Launcher.Problem))
+		line("Launcher", "%s", term.JoinNonEmpty(" · ", s.Launcher.Kind, s.Launcher.Problem))
 	}
 	for _, m := range s.Launcher.Masters {
 		line("Salt master", "%s", saltMasterLine(&m))
@@ -111,31 +113,31 @@ func (c *cli) configLine(info *api.ConfigInfo) string {
 }
 
 func (c *cli) showMembers(s *api.Status) {
-	t := &table{
-		header:   []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"},
-		optional: []string{"VERSION", "VOTER"},
+	t := &term.Table{
+		Header:   []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"},
+		Optional: []string{"VERSION", "VOTER"},
 	}
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
-		t.addRow(m.Name, observedRoleCell(s, m), yesNo(m.Voter), m.Address, m.Version)
+		t.AddRow(m.Name, observedRoleCell(s, m), yesNo(m.Voter), m.Address, m.Version)
 	}
 	c.printTable(t)
 }
 
 // observedRoleCell returns a table cell with a cluster member's role, or an empty cell if the role is unknown. It shows
 // what the responding node believes; the member itself is not asked.
-func observedRoleCell(s *api.Status, m *api.Member) cell {
+func observedRoleCell(s *api.Status, m *api.Member) term.Cell {
 	switch {
 	case m.ID == s.Node.ID:
-		return cell{s.Node.Role, plain}
+		return term.Colored(s.Node.Role, term.Plain)
 	case m.Leader:
-		return cell{"leader", plain}
+		return term.Colored("leader", term.Plain)
 	case m.Seen == "alive":
-		return cell{"follower", plain}
+		return term.Colored("follower", term.Plain)
 	case m.Seen == "gone":
-		return cell{"unreachable", red}
+		return term.Colored("unreachable", term.Red)
 	}
-	return cell{}
+	return term.Cell{}
 }
 
 // saltMasterLine describes the state of a Salt master in one line.
@@ -151,5 +153,5 @@ func saltMasterLine(m *api.SaltMaster) string {
 	if m.Waiting > 0 {
 		text += fmt.Sprintf(" · %s waiting", units.FormatCount(m.Waiting, "call"))
 	}
-	return joinNonEmpty(" · ", text, m.Notes)
+	return term.JoinNonEmpty(" · ", text, m.Notes)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -20,11 +21,11 @@ const (
 
 // statusWarnings collects the lines at the end of spctl status. A line's color shows how serious it is: red for an
 // error, yellow for a warning, and plain for a note.
-type statusWarnings struct{ lines []cell }
+type statusWarnings struct{ lines []term.Cell }
 
 func (w *statusWarnings) add(color string, texts ...string) {
 	for _, text := range texts {
-		w.lines = append(w.lines, cell{text, color})
+		w.lines = append(w.lines, term.Colored(text, color))
 	}
 }
 
@@ -39,64 +40,66 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 	// A node that is still joining knows no leader, although the cluster may have one. Don't warn in that case.
 	isJoining := s.Forming != ""
 	if s.Stale && !isJoining {
-		w.add(red, c.staleResponseWarning())
+		w.add(term.Red, c.staleResponseWarning())
 	}
-	w.add(red, s.Faults...)
+	w.add(term.Red, s.Faults...)
 	w.addCertificateProblem(s.Certificate)
 	if isJoining {
-		w.add(yellow, s.Forming)
+		w.add(term.Yellow, s.Forming)
 	}
 
 	if s.Overload != "" {
-		w.add(yellow, s.Overload)
+		w.add(term.Yellow, s.Overload)
 	}
 	var overdue []string
 	for i := range failingJobs {
 		overdue = append(overdue, overdueLines(failingJobs[i].Name, failingJobs[i].Problems)...)
 	}
-	w.add(yellow, shortenProblemLines(overdue)...)
+	w.add(term.Yellow, shortenProblemLines(overdue)...)
 
 	w.addDeliveryProblems(s)
 	if s.Shadow != nil {
-		w.add(plain, shadowStatusLine(s.Shadow))
+		w.add(term.Plain, shadowStatusLine(s.Shadow))
 	}
 	isAuthOff := s.Banner != ""
 	c.authWarned = isAuthOff // the banner says so, which makes spctl's own warning redundant
 	if isAuthOff {
-		w.add(yellow, s.Banner)
+		w.add(term.Yellow, s.Banner)
 	}
-	w.add(yellow, c.maintenanceLines(s.Maintenance)...)
+	w.add(term.Yellow, c.maintenanceLines(s.Maintenance)...)
 	w.addMemberProblems(s)
 	w.addConfigProblems(s.Config.Problems)
 
-	w.add(yellow, s.Retention...)
+	w.add(term.Yellow, s.Retention...)
 	if n := s.Runs.DroppedEarly; n > 0 {
-		w.addf(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets",
+		w.addf(term.Yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets",
 			units.FormatCount(int(n), "run"))
 	}
 	if !s.Config.Valid {
-		w.add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
+		w.add(term.Red, "the files have errors: the last good configuration stays active; see: spctl config check")
 	}
 	w.addFailedChecks(s)
 
 	for i, line := range w.lines {
 		if i+1 < len(w.lines) {
-			line.text = c.withoutRepeatedAdvice(line.text, w.lines[i+1].text)
+			line.Text = c.withoutRepeatedAdvice(line.Text, w.lines[i+1].Text)
 		}
 		symbol := "! "
-		if line.color == plain {
+		if line.Color == term.Plain {
 			symbol = "→ "
 		}
-		c.stdout("%s\n", c.colorize(line.color, symbol+printable(line.text)))
+		c.stdout("%s\n", c.colorize(line.Color, symbol+term.Printable(line.Text)))
 	}
 }
 
 // addFailedChecks adds the health checks that fail, except those for which the status has more recent facts.
 func (w *statusWarnings) addFailedChecks(s *api.Status) {
 	for _, check := range s.FailedChecks {
-		isShown := slices.ContainsFunc(w.lines, func(line cell) bool { return strings.Contains(line.text, check.Text) })
+		isShown := slices.ContainsFunc(w.lines, func(line term.Cell) bool {
+			return strings.Contains(line.Text, check.Text)
+		})
 		if !isShown && !slices.Contains([]string{"member", "notify", "salt"}, check.Check) {
-			w.addf(red, "%s; see: spctl cluster health", check.Line())
+			w.addf(term.Red, "%s; see: spctl cluster health", check.Line())
 		}
 	}
 }
@@ -111,17 +114,17 @@ func (w *statusWarnings) addCertificateProblem(cert *api.Certificate) {
 // addDeliveryProblems warns about events, notifications and heartbeats that the cluster could not deliver.
 func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
 	for i := range s.Readers {
-		w.add(yellow, feedReaderWarnings(&s.Readers[i])...)
+		w.add(term.Yellow, feedReaderWarnings(&s.Readers[i])...)
 	}
 	for i := range s.Channels {
 		ch := &s.Channels[i]
-		w.addf(yellow, "notifications to %s are failing: %s; see: spctl notify", ch.Name, ch.Problem)
+		w.addf(term.Yellow, "notifications to %s are failing: %s; see: spctl notify", ch.Name, ch.Problem)
 	}
 	for i := range s.NotTold { // the channels that recently gave up on a notification
-		w.add(yellow, undeliveredNotificationsLine(&s.NotTold[i]))
+		w.add(term.Yellow, undeliveredNotificationsLine(&s.NotTold[i]))
 	}
 	for _, h := range s.Heartbeats {
-		w.add(yellow, heartbeatFailureLine(h))
+		w.add(term.Yellow, heartbeatFailureLine(h))
 	}
 }
 
@@ -130,15 +133,15 @@ func (w *statusWarnings) addMemberProblems(s *api.Status) {
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		if m.Seen == "gone" {
-			w.addf(yellow, "%s is down; see: spctl cluster health", m.Name)
+			w.addf(term.Yellow, "%s is down; see: spctl cluster health", m.Name)
 		} else if m.Stuck != "" {
-			w.addf(yellow, "%s %s; see: spctl cluster health", m.Name, m.Stuck)
+			w.addf(term.Yellow, "%s %s; see: spctl cluster health", m.Name, m.Stuck)
 		}
 
 		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
 		// The responding node reports its own files in s.Config.Problems.
 		if differs && s.Config.Source != api.SourcePushed && m.ID != s.Node.ID {
-			w.addf(yellow, "%s: its configuration files differ from the active ones", m.Name)
+			w.addf(term.Yellow, "%s: its configuration files differ from the active ones", m.Name)
 		}
 	}
 }
@@ -147,15 +150,15 @@ func (w *statusWarnings) addConfigProblems(problems []model.Problem) {
 	for i, p := range problems {
 		if i == maxProblemsShown {
 			rest := units.FormatCount(len(problems)-i, "more problem")
-			w.addf(yellow, "%s with the files; see: spctl config check", rest)
+			w.addf(term.Yellow, "%s with the files; see: spctl config check", rest)
 			break
 		}
-		color := yellow
+		color := term.Yellow
 		switch p.Level {
 		case "error":
-			color = red
+			color = term.Red
 		case "note":
-			color = plain
+			color = term.Plain
 		}
 		w.addf(color, "%s", p)
 	}

@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"net/http"
 	"path/filepath"
 	"reflect"
@@ -18,6 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
 
@@ -92,7 +94,7 @@ func findTableBuilders(t *testing.T) (names []string) {
 		for _, decl := range file.Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok {
 				for node := range ast.Preorder(fn.Body) {
-					if literal, ok := node.(*ast.CompositeLit); ok && fmt.Sprint(literal.Type) == "table" {
+					if literal, ok := node.(*ast.CompositeLit); ok && types.ExprString(literal.Type) == "term.Table" {
 						names = append(names, fn.Name.Name)
 					}
 				}
@@ -188,7 +190,7 @@ func assertFittedFrom(t *testing.T, screen, piped string, width int) {
 	pipedWords := split(piped)
 	for line := range strings.SplitSeq(screen, "\n") {
 		canBreak := len(strings.Fields(strings.TrimRight(line, "·—"))) > 1
-		if displayWidth(line) > width && canBreak {
+		if term.Width(line) > width && canBreak {
 			t.Fatalf("%q is wider than %d columns in:\n%s", line, width, screen)
 		}
 		for _, word := range split(line) {
@@ -216,8 +218,8 @@ func TestTableDropsColumnBeforeItWrapsCell(t *testing.T) {
 	} {
 		var out strings.Builder
 		c := &cli{processEnv: processEnv{out: &out, termWidth: width}, color: "never"}
-		jobs := &table{header: []string{"JOB", "GROUP", "SCHEDULE"}, optional: []string{"GROUP"}}
-		jobs.addRow("dump", "db", "every 10 min on working day")
+		jobs := &term.Table{Header: []string{"JOB", "GROUP", "SCHEDULE"}, Optional: []string{"GROUP"}}
+		jobs.AddRow("dump", "db", "every 10 min on working day")
 
 		c.printTable(jobs)
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -36,7 +37,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	if len(t.Machines) > 0 {
 		c.printTable(targetTable(t))
 	}
-	c.stdout("%s\n", printable(targetSummary(t)))
+	c.stdout("%s\n", term.Printable(targetSummary(t)))
 	warnings := slices.Clone(t.Failed) // errors of Salt masters that could not evaluate the expression
 	for i := range t.Machines {
 		if m := &t.Machines[i]; m.Conflict != "" {
@@ -61,16 +62,16 @@ func describeUnchecked(machines []string) string {
 
 // targetTable returns a table of the matched machines. It has a MASTER column only with Salt, and an UP column only if
 // the machines were pinged.
-func targetTable(t *api.JobTargets) *table {
+func targetTable(t *api.JobTargets) *term.Table {
 	isSalt := t.Launcher == model.LauncherSalt
-	out := &table{header: []string{"MACHINE"}, endsWithRemarks: true}
+	out := &term.Table{Header: []string{"MACHINE"}, EndsWithRemarks: true}
 	if isSalt {
-		out.header = append(out.header, "MASTER")
+		out.Header = append(out.Header, "MASTER")
 	}
 	if t.Pinged {
-		out.header = append(out.header, "UP")
+		out.Header = append(out.Header, "UP")
 	}
-	out.header = append(out.header, "NOTE")
+	out.Header = append(out.Header, "NOTE")
 	for i := range t.Machines {
 		m := &t.Machines[i]
 		row := []any{m.Machine}
@@ -80,30 +81,30 @@ func targetTable(t *api.JobTargets) *table {
 		if t.Pinged {
 			row = append(row, machineUpCell(m.Up))
 		}
-		out.addRow(append(row, machineNoteCell(t, m))...)
+		out.AddRow(append(row, machineNoteCell(t, m))...)
 	}
 	return out
 }
 
-func machineUpCell(up *bool) cell {
+func machineUpCell(up *bool) term.Cell {
 	switch {
 	case up == nil:
-		return cell{"-", plain}
+		return term.Colored("-", term.Plain)
 	case *up:
-		return cell{"yes", green}
+		return term.Colored("yes", term.Green)
 	default:
-		return cell{"no", red}
+		return term.Colored("no", term.Red)
 	}
 }
 
-func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
+func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) term.Cell {
 	if m.Known && m.LacksData && m.Maintenance == "" {
-		return cell{"kept from the last run: the masters' data is missing or in doubt", yellow}
+		return term.Colored("kept from the last run: the masters' data is missing or in doubt", term.Yellow)
 	}
 	if m.Known {
-		return cell{m.Maintenance, yellow}
+		return term.Colored(m.Maintenance, term.Yellow)
 	}
-	return cell{unknownMachineText(t.Launcher), red}
+	return term.Colored(unknownMachineText(t.Launcher), term.Red)
 }
 
 // unknownMachineText explains why the cluster doesn't know a machine. launcher says whether commands run through Salt

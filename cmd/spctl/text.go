@@ -3,27 +3,15 @@ package main
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/api"
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 	"github.com/syscollective/saltpeter/internal/text/units"
-)
-
-// These are the colors and styles of text. Each value is the number in the ANSI escape sequence that selects it.
-const (
-	plain  = ""
-	red    = "31"
-	green  = "32"
-	yellow = "33"
-	// blue is actually the ANSI color cyan.
-	blue  = "36"
-	faint = "2"
-	bold  = "1"
 )
 
 func isTerminal(f *os.File) bool {
@@ -54,42 +42,18 @@ func (c *cli) useColor() bool {
 }
 
 func (c *cli) colorize(color, s string) string {
-	if color == plain || !c.useColor() {
+	if !c.useColor() {
 		return s
 	}
-	return applyColor(color, s)
-}
-
-func applyColor(color, s string) string {
-	if s == "" {
-		return s
-	}
-	return "\x1b[" + color + "m" + s + "\x1b[0m"
-}
-
-// printable replaces the control characters in s, so that untrusted names and text can't control the terminal.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '\n' || r == '\t' {
-			return ' '
-		}
-		if !isSafeToPrint(r) {
-			return '\uFFFD'
-		}
-		return r
-	}, s)
-}
-
-func joinNonEmpty(sep string, parts ...string) string {
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), sep)
+	return term.Colorize(color, s)
 }
 
 // shellQuote returns name as a single printable shell word, quoted if necessary.
-func shellQuote(name string) string { return plaintext.ShellQuote(printable(name)) }
+func shellQuote(name string) string { return plain.ShellQuote(term.Printable(name)) }
 
 // commandHint returns the command line "spctl COMMAND NAME OPTIONS", quoted for the shell and safe to print.
 func commandHint(command, name string, options ...string) string {
-	return printable(plaintext.SpctlCommand(command, name, options...))
+	return term.Printable(plain.SpctlCommand(command, name, options...))
 }
 
 // formatDuration formats d compactly, such as 0.4s, 42s, 15m02s, 3h05m or 2d4h.
@@ -168,4 +132,27 @@ func (c *cli) joinNamesUnlessWide(names []string, limit int) string {
 		limit = len(names)
 	}
 	return units.JoinNames(names, len(names), limit)
+}
+
+// Prose is wrapped at the terminal's width, within these limits. defaultTextWidth applies if there is no terminal.
+const (
+	minTextWidth     = 40
+	defaultTextWidth = 80
+	maxTextWidth     = 100
+)
+
+// textWidth returns the width at which prose is wrapped.
+func (c *cli) textWidth() int {
+	if c.termWidth == 0 {
+		return defaultTextWidth
+	}
+	return min(max(c.termWidth, minTextWidth), maxTextWidth)
+}
+
+// joinOrStack appends details to a heading, or puts them below it if the terminal is too narrow for both.
+func (c *cli) joinOrStack(heading, details string) string {
+	if c.termWidth == 0 || term.Width(heading+details) <= c.termWidth {
+		return heading + details
+	}
+	return term.WrapMessage(strings.TrimRight(heading, " "), c.termWidth) + "\n" + "    " + details
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
@@ -17,9 +18,9 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 			},
 			color: "never",
 		}
-		jobs := &table{header: []string{"JOB", "STATE"}}
+		jobs := &term.Table{Header: []string{"JOB", "STATE"}}
 		for _, name := range []string{"backup", long, "vacuum"} {
-			jobs.addRow(name, "ok")
+			jobs.AddRow(name, "ok")
 		}
 		c.printTable(jobs)
 		if got := out.String(); got != "JOB     STATE\nbackup  ok\n"+want+"\nvacuum  ok\n" {
@@ -38,9 +39,9 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 	} {
 		var out syncBuffer
 		c := &cli{processEnv: processEnv{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
-		states := &table{header: []string{"ID", "HOST", "CAUSE"}, endsWithRemarks: true}
-		states.addRow("nginx", "web-1", cause)
-		states.addRow("motd", "web-2", "")
+		states := &term.Table{Header: []string{"ID", "HOST", "CAUSE"}, EndsWithRemarks: true}
+		states.AddRow("nginx", "web-1", cause)
+		states.AddRow("motd", "web-2", "")
 		c.printTable(states)
 		if got := out.String(); got != want {
 			t.Errorf("width %d: got\n%s\nwant\n%s", width, got, want)

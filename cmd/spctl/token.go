@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -54,20 +55,20 @@ func (c *cli) listTokens(ctx context.Context, cl *client.Client, includeRevoked 
 }
 
 func (c *cli) showTokens(tokens []api.Token) {
-	t := &table{
-		header:   []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"},
-		optional: []string{"CREATED", "BY"},
+	t := &term.Table{
+		Header:   []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"},
+		Optional: []string{"CREATED", "BY"},
 	}
 	for _, token := range tokens {
-		state := cell{token.State, plain}
+		state := term.Colored(token.State, term.Plain)
 		expires := "never"
 		if token.State != "active" {
-			state.color = faint
+			state.Color = term.Faint
 		}
 		if token.Expires != 0 {
 			expires = c.relativeTime(token.Expires)
 		}
-		t.addRow(token.Name, token.Role, state, c.relativeTime(token.Created), token.Actor, expires)
+		t.AddRow(token.Name, token.Role, state, c.relativeTime(token.Created), token.Actor, expires)
 	}
 	c.printTable(t)
 }
@@ -139,7 +140,8 @@ func (c *cli) printNewToken(resp client.Answer[api.Token]) error {
 	if token.Expires != 0 {
 		until = "until " + c.formatTime(token.Expires)
 	}
-	c.stderrUnlessQuiet("token %s, role %s, %s; it is not shown again:\n", printable(token.Name), token.Role, until)
+	c.stderrUnlessQuiet("token %s, role %s, %s; it is not shown again:\n", term.Printable(token.Name), token.Role,
+		until)
 	return c.printSecret(token.Secret + "\n")
 }
 
@@ -162,7 +164,7 @@ func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []strin
 	for _, name := range names {
 		resp, err := cl.RevokeToken(ctx, name)
 		err = printResponse(c, resp, err, func(t *api.Token) {
-			c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role)
+			c.stdout("token %s (%s) is revoked\n", term.Printable(t.Name), t.Role)
 			if t.CanceledStarts > 0 {
 				c.stdout("canceled %s\n", units.FormatCount(t.CanceledStarts, "planned start"))
 			}
@@ -182,7 +184,7 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.Whoami(ctx)
 			return printResponse(c, resp, err, func(w *api.Whoami) {
-				c.printNameOr(w.Name, func() { c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
+				c.printNameOr(w.Name, func() { c.stdout("%s, role %s (%s)\n", term.Printable(w.Name), w.Role, w.How) })
 			})
 		}),
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 )
 
 // tokenFlags holds the flags that supply an API token.
@@ -61,7 +62,7 @@ func (c *cli) readTokenFile(path string) (string, error) {
 	}
 	isOpenToOthers := info.Mode().Perm()&0o007 != 0
 	if isOpenToOthers && info.Mode().IsRegular() {
-		c.stderr("warning: every user of this host can read %s: chmod 600\n", printable(path))
+		c.stderr("warning: every user of this host can read %s: chmod 600\n", term.Printable(path))
 	}
 	if info.Size() > maxTokenFileSize {
 		return "", usageErrorf("%s has %d bytes: it is not a token file", path, info.Size())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
 
@@ -37,8 +38,8 @@ func (c *cli) tonightCommand() *cobra.Command {
 // showUpcomingStarts prints a forecast of the next starts, followed by the collisions between them.
 func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	c.printFilterNotes(plan.Notes)
-	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, endsWithRemarks: true}
-	addRow := func(p *api.Planned, usualMillis int64, note string) {
+	t := &term.Table{Header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, EndsWithRemarks: true}
+	AddRow := func(p *api.Planned, usualMillis int64, note string) {
 		var takes, machines string
 		if usualMillis > 0 {
 			takes = formatDuration(time.Duration(usualMillis) * time.Millisecond)
@@ -46,7 +47,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 		if p.Machines > 0 {
 			machines = fmt.Sprint(p.Machines)
 		}
-		t.addRow(p.Job, c.formatMinute(p.At), takes, machines, note)
+		t.AddRow(p.Job, c.formatMinute(p.At), takes, machines, note)
 	}
 
 	// A job that starts very often gets a single row.
@@ -57,7 +58,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 		if maintenance := job.MaintenanceText(); maintenance != "" {
 			note += " · first start " + maintenance
 		}
-		addRow(&job.Planned, job.UsualMillis, note)
+		AddRow(&job.Planned, job.UsualMillis, note)
 	}
 
 	// The other jobs get one row per start. The node may list only some of an hour's starts.
@@ -65,11 +66,11 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 		omitted += hour.Starts + hour.Skipped - len(hour.Listed)
 		for i := range hour.Listed {
 			start := &hour.Listed[i]
-			addRow(&start.Planned, start.UsualMillis, describeExpectedStart(start))
+			AddRow(&start.Planned, start.UsualMillis, describeExpectedStart(start))
 		}
 	}
 
-	if len(t.rows) == 0 {
+	if t.Len() == 0 {
 		c.stderrUnlessQuiet("no matching job starts before %s\n", c.formatTime(plan.To))
 		return
 	}
@@ -95,7 +96,7 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	if start.RetryOf != "" {
 		retry = "retry of the failed run " + start.RetryOf
 	}
-	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned, retry)
+	return term.JoinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned, retry)
 }
 
 // showScheduleCollisions prints the upcoming starts that will get in each other's way, for example because they need
@@ -105,10 +106,10 @@ func (c *cli) showScheduleCollisions(plan *api.Plan) {
 		return
 	}
 	c.stdoutUnlessQuiet("\n%s\n", units.FormatCount(plan.CollisionCount, "collision"))
-	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, nameColumn: noNameColumn, endsWithRemarks: true}
+	t := &term.Table{Header: []string{"JOBS", "TIME", "PROBLEM"}, NameColumn: term.NoNameColumn, EndsWithRemarks: true}
 	for i := range plan.Collisions {
 		collision := &plan.Collisions[i]
-		t.addRow(joinNamesTruncated(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
+		t.AddRow(joinNamesTruncated(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
 			describeCollision(collision))
 	}
 	c.printTable(t)

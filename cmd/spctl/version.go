@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
@@ -42,9 +43,9 @@ func (c *cli) versionCommand() *cobra.Command {
 				return c.printValue(v)
 			}
 			if err != nil {
-				c.stdout("spctl %s\nnode  unknown: %s\n", v.Version, printable(err.Error()))
+				c.stdout("spctl %s\nnode  unknown: %s\n", v.Version, term.Printable(err.Error()))
 			} else {
-				c.stdout("spctl %s\nnode  %s\n", v.Version, printable(v.Node.Version))
+				c.stdout("spctl %s\nnode  %s\n", v.Version, term.Printable(v.Node.Version))
 			}
 			return nil
 		},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/cronexpr"
 )
@@ -21,7 +22,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		lines = append(lines, line+"; see: spctl maintenance")
 	}
 	if w := j.Paused; w != nil && (w.Active || w.Planned) {
-		lines = append(lines, joinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
+		lines = append(lines, term.JoinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
 	}
 	if j.Known != nil {
 		lines = append(lines, "its failure was marked as known "+c.describeKnownFailure(j.Known))
@@ -78,7 +79,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 // printLinesWithJobWarnings prints the lines of a diagnosis, followed by the warnings about its job.
 func (c *cli) printLinesWithJobWarnings(ctx context.Context, cl *client.Client, diag *jobDiagnosis, lines []string) {
 	for _, line := range lines {
-		c.stdout("%s\n", printable(line))
+		c.stdout("%s\n", term.Printable(line))
 	}
 	j := &diag.Job
 	c.warnAboutInvalidConfig(ctx, cl, j.Name)
@@ -95,7 +96,7 @@ func (c *cli) describeNextStart(j *api.Job) string {
 	case hasSchedule && j.Never && j.NextPlanned == 0:
 		return j.Name + " is never due again, because its schedule has ended: " + j.Schedule.Words
 	case hasSchedule:
-		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
+		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).Text)
 	case j.After != "":
 		return j.Name + " runs after " + j.After + " succeeds"
 	case j.AfterFailure != "":

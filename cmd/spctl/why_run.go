@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/term"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/text/units"
 )
@@ -67,12 +68,12 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	if explanation := r.Text; explanation != "" {
 		line += " (" + explanation + ")"
 	}
-	line = joinNonEmpty("; with ", line, formatParameters(r.Parameters))
+	line = term.JoinNonEmpty("; with ", line, formatParameters(r.Parameters))
 	// A kill after the run's end has stopped no command. It only canceled a retry or a catch-up run.
 	if r.KilledBy != "" && !r.KilledAfterEnd {
 		line += "; killed by " + r.KilledBy
 	}
-	return joinNonEmpty("; ", line, waitBeforeStartText(r), missedRunLine(r), c.retryStatusLine(r))
+	return term.JoinNonEmpty("; ", line, waitBeforeStartText(r), missedRunLine(r), c.retryStatusLine(r))
 }
 
 // machineFailures summarizes the failed machines of a run. It determines which advice spctl why gives.
@@ -122,7 +123,7 @@ func machineGroupLine(group *api.MachineGroup) string {
 	names := joinNamesTruncated(group.Machines, group.Count)
 	text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
 	sharedMessage := group.Line
-	return joinNonEmpty(" — ", text, sharedMessage) + moreLinesSuffix(group)
+	return term.JoinNonEmpty(" — ", text, sharedMessage) + moreLinesSuffix(group)
 }
 
 // moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "" if the group's message leaves out no lines. The

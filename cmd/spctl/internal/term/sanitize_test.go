@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"regexp"
@@ -48,7 +48,7 @@ func TestSanitizeLine(t *testing.T) {
 		"\x1b[31ma\x1b":             "\x1b[31ma\x1b[0m",
 	}
 	for in, want := range tests {
-		if got := sanitizeLine(in); got != want {
+		if got := SanitizeLine(in); got != want {
 			t.Errorf("sanitizeLine(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -57,7 +57,7 @@ func TestSanitizeLine(t *testing.T) {
 func TestPrintableKeepsJoinersAndSpaces(t *testing.T) {
 	const text = "می\u200cشود 👩\u200d💻 a\u00a0b\u3000c"
 
-	if got := printable(text + "\u202e\x1b"); got != text+"\uFFFD\uFFFD" {
+	if got := Printable(text + "\u202e\x1b"); got != text+"\uFFFD\uFFFD" {
 		t.Errorf("printable = %q, want only the control characters replaced", got)
 	}
 }
@@ -77,7 +77,7 @@ func TestSanitizeLineTellsConcealFromColorEight(t *testing.T) {
 		"58;5;8":       false,
 		"58;5;38;5;8":  false,
 	} {
-		if got := sanitizeLine("\x1b[" + params + "mx"); (got != "x") != wantKept {
+		if got := SanitizeLine("\x1b[" + params + "mx"); (got != "x") != wantKept {
 			t.Errorf("parameters %s: got %q, want the sequence removed only if it conceals text", params, got)
 		}
 	}
@@ -87,7 +87,7 @@ func FuzzSanitizeLine(f *testing.F) {
 	colorSequence := regexp.MustCompile(`\x1b\[[0-9;:]*m`)
 	f.Add("a\x1b[31mb\rc\u009b2J")
 	f.Fuzz(func(t *testing.T, in string) {
-		out := sanitizeLine(in)
+		out := SanitizeLine(in)
 		for _, r := range colorSequence.ReplaceAllString(out, "") {
 			if (r < ' ' && r != '\t') || (r >= 0x7f && r < 0xa0) {
 				t.Fatalf("sanitizeLine(%q) = %q, want no control characters", in, out)

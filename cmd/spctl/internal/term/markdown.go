@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"cmp"
@@ -18,20 +18,21 @@ const (
 	// may be wrapped.
 	maxUnbrokenCodeBytes = 30
 	// unbreakableSpace temporarily replaces the spaces at which a line must not be wrapped. The usual no-break space,
-	// U+00A0, would not work, because wrapText treats it as white space.
+	// U+00A0, would not work, because WrapText treats it as white space.
 	unbreakableSpace = "\u2423"
 )
 
 // markdownRenderer converts one Markdown page to text for a terminal.
 type markdownRenderer struct {
-	source []byte
-	color  bool
+	source     []byte
+	color      bool
+	formatLink func(label, destination string) string
 }
 
-// renderManualPage converts a Markdown page of the manual to text for a terminal, wrapped to width columns. Lines of
+// RenderMarkdown converts a Markdown page to text for a terminal, wrapped to width columns. Lines of
 // code and very long words are not broken, so that users can copy them.
-func renderManualPage(page string, width int, color bool) string {
-	r := &markdownRenderer{source: []byte(page), color: color}
+func RenderMarkdown(page string, width int, color bool, formatLink func(label, destination string) string) string {
+	r := &markdownRenderer{source: []byte(page), color: color, formatLink: formatLink}
 	document := parser.New(parser.WithExtensions(extension.NewTableParser())).Parse(r.source)
 	rendered := r.renderChildren(document, "\n", width)
 	return strings.ReplaceAll(rendered, unbreakableSpace, " ")
@@ -43,7 +44,7 @@ func (r *markdownRenderer) renderChildren(parent ast.Node, separator string, wid
 	for node := parent.FirstChild(); node != nil; node = node.NextSibling() {
 		blocks = append(blocks, r.renderBlock(node, width))
 	}
-	return joinNonEmpty(separator, blocks...)
+	return JoinNonEmpty(separator, blocks...)
 }
 
 // renderBlock renders one block as complete lines, each with a line break at its end.
@@ -63,13 +64,13 @@ func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
 	case *extast.Table:
 		return r.renderTable(node, width)
 	default: // HTML blocks and rules have no inline children, and so render as nothing
-		return wrapText(r.renderInlines(node), "", "", width)
+		return WrapText(r.renderInlines(node), "", "", width)
 	}
 }
 
 func (r *markdownRenderer) renderHeading(heading *ast.Heading, width int) string {
 	title := r.renderInlines(heading)
-	lines := wrapText(r.style(bold, title), "", "", width)
+	lines := WrapText(r.style(Bold, title), "", "", width)
 
 	underline := "."
 	switch heading.Level {
@@ -134,7 +135,7 @@ func moveCommentsAboveCode(code string, width int) string {
 		}
 		indent, statement, comment := match[1], match[2], match[3]
 		prefix := indent + "# "
-		moved.WriteString(wrapText(comment, prefix, prefix, width))
+		moved.WriteString(WrapText(comment, prefix, prefix, width))
 		moved.WriteString(indent + statement + "\n")
 	}
 	if !overflows {
@@ -159,9 +160,9 @@ func (r *markdownRenderer) renderInline(node ast.Node) string {
 	case *ast.CodeSpan:
 		return r.renderCodeSpan(node)
 	case *ast.Emphasis, *ast.Strong:
-		return r.style(bold, r.renderInlines(node))
+		return r.style(Bold, r.renderInlines(node))
 	case *ast.Link:
-		return formatManualLink(r.renderInlines(node), node.Destination.Value(r.source))
+		return r.formatLink(r.renderInlines(node), node.Destination.Value(r.source))
 	case *ast.AutoLink:
 		return node.Destination.Value(r.source)
 	case *ast.Image:
@@ -183,7 +184,7 @@ func (r *markdownRenderer) renderCodeSpan(node *ast.CodeSpan) string {
 		code = strings.ReplaceAll(code, " ", unbreakableSpace)
 	}
 	if r.color {
-		return r.style(blue, code)
+		return r.style(Blue, code)
 	}
 	return "`" + code + "`"
 }
@@ -202,27 +203,7 @@ func (r *markdownRenderer) style(ansiCode, s string) string {
 	}
 	words := strings.Split(s, " ")
 	for i, word := range words {
-		words[i] = applyColor(ansiCode, word)
+		words[i] = Colorize(ansiCode, word)
 	}
 	return strings.Join(words, " ")
-}
-
-// manualPageLink matches a link to another page of the manual, such as jobs.md#retry. It captures the page's name.
-var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
-
-// formatManualLink formats a Markdown link for a terminal, where it can't be clicked. The result is "label (URL)" for a
-// web link, "label (spctl help PAGE)" for a page of the manual, and otherwise just the label.
-func formatManualLink(label, destination string) string {
-	if match := manualPageLink.FindStringSubmatch(destination); match != nil {
-		topic := topicOfPage(match[1])
-		if label == match[1]+".md" { // a file name would mean nothing in a terminal
-			return "spctl help " + topic
-		}
-		return label + " (spctl help " + topic + ")"
-	}
-	isURL := strings.Contains(destination, "://")
-	if isURL && destination != label {
-		return label + " (" + destination + ")"
-	}
-	return label
 }

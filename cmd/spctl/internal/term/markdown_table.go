@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"slices"
@@ -97,11 +97,11 @@ func formatWrappedRow(row []string, widths []int) string {
 	var lines []string
 	columnStart := 0
 	for column, content := range row {
-		// The two string arguments of wrapText are the prefixes of the first line and of the later lines.
-		wrapped := wrapText(content, "", "", widths[column])
+		// The two string arguments of WrapText are the prefixes of the first line and of the later lines.
+		wrapped := WrapText(content, "", "", widths[column])
 		if column == 0 {
 			// If there is room, indent the first cell's later lines. That shows where the next row begins.
-			indented := wrapText(content, "", " ", widths[column])
+			indented := WrapText(content, "", " ", widths[column])
 			if text.LongestLineLen(indented) <= widths[column] {
 				wrapped = indented
 			}
@@ -129,14 +129,14 @@ func formatWrappedRow(row []string, widths []int) string {
 func formatRowsAsParagraphs(header []string, rows [][]string, width int) string {
 	var b strings.Builder
 	for _, row := range rows {
-		b.WriteString(wrapText(row[0], "", "", width))
+		b.WriteString(WrapText(row[0], "", "", width))
 		for i := 1; i < len(row); i++ {
 			content := row[i]
 			if len(row) > 2 && content != "" { // with several indented cells, label each with its header
-				content = joinNonEmpty(": ", header[i], content)
+				content = JoinNonEmpty(": ", header[i], content)
 			}
 			const firstLineIndent, laterLineIndent = "    ", "      "
-			b.WriteString(wrapText(content, firstLineIndent, laterLineIndent, width))
+			b.WriteString(WrapText(content, firstLineIndent, laterLineIndent, width))
 		}
 	}
 	return b.String()

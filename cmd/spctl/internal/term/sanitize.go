@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"slices"
@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // Command output can contain anything. On a terminal, spctl lets through only text and colors. It removes escape
@@ -19,18 +19,18 @@ var expandC1Controls = strings.NewReplacer(
 	"\u009f", "\x1b_",
 )
 
-// sanitizeText applies sanitizeLine to each line of text.
-func sanitizeText(text string) string {
+// SanitizeText applies SanitizeLine to each line of text.
+func SanitizeText(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		lines[i] = sanitizeLine(line)
+		lines[i] = SanitizeLine(line)
 	}
 	return strings.Join(lines, "\n")
 }
 
-// sanitizeLine returns the text that a terminal would display for line. It keeps colors and removes all other control
+// SanitizeLine returns the text that a terminal would display for line. It keeps colors and removes all other control
 // sequences.
-func sanitizeLine(line string) string {
+func SanitizeLine(line string) string {
 	line = strings.TrimRight(strings.ToValidUTF8(line, "\uFFFD"), "\r")
 	if isPlainASCII(line) {
 		return line
@@ -67,9 +67,9 @@ func keepOnlyColors(line string) (_ string, colored bool) {
 			return strings.ToValidUTF8(kept.String()+line, ""), colored // a sequence may have ended within a character
 		}
 		kept.WriteString(line[:start])
-		length, _ := plaintext.EscapeLength(line[start:])
+		length, _ := plain.EscapeLength(line[start:])
 		sequence := line[start : start+length]
-		if parameters, ok := plaintext.StyleParameters(sequence); ok && !hasConcealAttribute(parameters) {
+		if parameters, ok := plain.StyleParameters(sequence); ok && !hasConcealAttribute(parameters) {
 			kept.WriteString(sequence)
 			colored = true
 		}
@@ -137,7 +137,7 @@ func applyCursorMoves(line string) string {
 		case '\b':
 			cursor = max(cursor-1, 0)
 		case '\x1b':
-			size, _ = plaintext.EscapeLength(line)
+			size, _ = plain.EscapeLength(line)
 			switch sequence := line[1:size]; {
 			case sequence == "[K", sequence == "[0K":
 				cells = cells[:cursor]

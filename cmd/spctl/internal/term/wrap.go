@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"regexp"
@@ -6,28 +6,13 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	plaintext "github.com/syscollective/saltpeter/internal/text/plain"
+	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
-// Prose is wrapped at the terminal's width, within these limits. defaultTextWidth applies if there is no terminal.
-const (
-	minTextWidth     = 40
-	defaultTextWidth = 80
-	maxTextWidth     = 100
-)
-
-// textWidth returns the width at which prose is wrapped.
-func (c *cli) textWidth() int {
-	if c.termWidth == 0 {
-		return defaultTextWidth
-	}
-	return min(max(c.termWidth, minTextWidth), maxTextWidth)
-}
-
-// wrapText breaks content into lines of at most width columns, each with a line break at its end. The first line starts
+// WrapText breaks content into lines of at most width columns, each with a line break at its end. The first line starts
 // with firstPrefix, and the others with prefix. A word that is too long for a line stays whole, so that paths and
 // addresses can be copied.
-func wrapText(content, firstPrefix, prefix string, width int) string {
+func WrapText(content, firstPrefix, prefix string, width int) string {
 	words := strings.Fields(content)
 	if len(words) == 0 {
 		return ""
@@ -44,7 +29,7 @@ func fillLines(words []string, indent string, width int) string {
 	var b strings.Builder
 	line := words[0]
 	for _, word := range words[1:] {
-		if displayWidth(line+strings.TrimRight(word, " ")) > width {
+		if Width(line+strings.TrimRight(word, " ")) > width {
 			b.WriteString(strings.TrimRight(line, " ") + "\n")
 			line = indent
 		}
@@ -53,7 +38,7 @@ func fillLines(words []string, indent string, width int) string {
 	return b.String() + line
 }
 
-func displayWidth(s string) int { return text.StringWidth(plaintext.StripEscapes(s)) }
+func Width(s string) int { return text.StringWidth(plain.StripEscapes(s)) }
 
 // Messages arrive from the nodes as plain text, so the commands in them are found by the names of their programs.
 const (
@@ -79,10 +64,10 @@ var (
 	quotedSource = regexp.MustCompile(`^ *\d+ \| `)
 )
 
-// wrapLine breaks a line between words, and begins each further line with indent. A command stays on one line however
+// WrapLine breaks a line between words, and begins each further line with indent. A command stays on one line however
 // long it is, so that it can be copied. A width of 0 means that there is no terminal, and changes nothing.
-func wrapLine(line, indent string, width int) string {
-	if width == 0 || displayWidth(line) <= width || strings.TrimSpace(line) == "" {
+func WrapLine(line, indent string, width int) string {
+	if width == 0 || Width(line) <= width || strings.TrimSpace(line) == "" {
 		return line
 	}
 
@@ -97,28 +82,20 @@ func wrapLine(line, indent string, width int) string {
 		startsClause = strings.TrimRight(word, ":;? ") != strings.TrimRight(word, " ")
 	}
 
-	// sanitizeLine ends the color with each line, so the next line has to set it again.
+	// SanitizeLine ends the color with each line, so the next line has to set it again.
 	return brokenColor.ReplaceAllStringFunc(fillLines(words, indent, width), func(colored string) string {
 		return strings.ReplaceAll(colored, "\n", "\n"+brokenColor.FindStringSubmatch(colored)[1])
 	})
 }
 
-// wrapMessage applies wrapLine to each line of a message. Further lines are indented more than the first.
-func wrapMessage(message string, width int) string {
+// WrapMessage applies WrapLine to each line of a message. Further lines are indented more than the first.
+func WrapMessage(message string, width int) string {
 	lines := strings.Split(message, "\n")
 	for i, line := range lines {
 		if !quotedSource.MatchString(line) {
 			indent := strings.TrimSuffix(line, strings.TrimLeft(line, " "))
-			lines[i] = wrapLine(line, indent+"  ", width)
+			lines[i] = WrapLine(line, indent+"  ", width)
 		}
 	}
 	return strings.Join(lines, "\n")
-}
-
-// joinOrStack appends details to a heading, or puts them below it if the terminal is too narrow for both.
-func (c *cli) joinOrStack(heading, details string) string {
-	if c.termWidth == 0 || displayWidth(heading+details) <= c.termWidth {
-		return heading + details
-	}
-	return wrapMessage(strings.TrimRight(heading, " "), c.termWidth) + "\n" + belowRowIndent + details
 }

@@ -1,4 +1,4 @@
-package main
+package term
 
 import (
 	"slices"
@@ -24,21 +24,21 @@ const (
 )
 
 // fit rearranges t for a terminal. It returns the widths of the remaining columns, and the names of the dropped ones.
-func (t *table) fit(maxWidth int) (widths []int, dropped []string) {
+func (t *Table) fit(maxWidth int) (widths []int, dropped []string) {
 	fits := func(widths []int) bool { return t.totalWidth(widths) <= maxWidth }
-	if t.endsWithRemarks && !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
-		t.moveColumnBelowRows(len(t.header)-1, "")
-		t.endsWithRemarks = false
+	if t.EndsWithRemarks && !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
+		t.moveColumnBelowRows(len(t.Header)-1, "")
+		t.EndsWithRemarks = false
 	}
 	if !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
 		t.moveResultRemarksBelowRows()
 	}
 
-	for !fits(t.requiredWidths()) && len(t.header) > 1 {
+	for !fits(t.requiredWidths()) && len(t.Header) > 1 {
 		t.moveLongestValues(t.requiredWidths())
 	}
-	for _, name := range t.optional {
-		if column := slices.Index(t.header, name); column >= 0 && !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
+	for _, name := range t.Optional {
+		if column := slices.Index(t.Header, name); column >= 0 && !fits(t.wrappedWidths(maxWidth, minRemarkWidth)) {
 			t.removeColumn(column)
 			dropped = append(dropped, name)
 		}
@@ -58,10 +58,10 @@ func (t *table) fit(maxWidth int) (widths []int, dropped []string) {
 }
 
 // requiredWidths returns the least width of each column. An optional column needs none, not even its gap.
-func (t *table) requiredWidths() []int {
+func (t *Table) requiredWidths() []int {
 	widths := t.wrappedWidths(minWrapWidth, minRemarkWidth)
-	for column, name := range t.header {
-		if slices.Contains(t.optional, name) {
+	for column, name := range t.Header {
+		if slices.Contains(t.Optional, name) {
 			widths[column] = -t.columnGap()
 		}
 	}
@@ -69,9 +69,9 @@ func (t *table) requiredWidths() []int {
 }
 
 // wrappedWidths returns the width that each column needs if cells wrap at limit, and remarks at remarkLimit.
-func (t *table) wrappedWidths(limit, remarkLimit int) (widths []int) {
-	for column := range t.header {
-		if t.endsWithRemarks && column == len(t.header)-1 {
+func (t *Table) wrappedWidths(limit, remarkLimit int) (widths []int) {
+	for column := range t.Header {
+		if t.EndsWithRemarks && column == len(t.Header)-1 {
 			limit = remarkLimit
 		}
 		widths = append(widths, t.wrappedWidth(column, limit))
@@ -79,11 +79,11 @@ func (t *table) wrappedWidths(limit, remarkLimit int) (widths []int) {
 	return widths
 }
 
-func (t *table) wrappedWidth(column, limit int) int {
-	width := displayWidth(t.header[column])
+func (t *Table) wrappedWidth(column, limit int) int {
+	width := Width(t.Header[column])
 	for _, row := range t.rows {
 		for _, line := range t.wrapCell(row.cells, column, limit) {
-			width = max(width, displayWidth(line))
+			width = max(width, Width(line))
 		}
 	}
 	return width
@@ -91,56 +91,56 @@ func (t *table) wrappedWidth(column, limit int) int {
 
 // wrapCell returns the lines of a cell. The name in the first column stays whole, even if it has spaces, because its
 // second line would look like another row.
-func (t *table) wrapCell(cells []cell, column, width int) []string {
-	if column == 0 && t.nameColumn == 0 {
-		return []string{cells[0].text}
+func (t *Table) wrapCell(cells []Cell, column, width int) []string {
+	if column == 0 && t.NameColumn == 0 {
+		return []string{cells[0].Text}
 	}
-	return strings.Split(wrapLine(cells[column].text, "", width), "\n")
+	return strings.Split(WrapLine(cells[column].Text, "", width), "\n")
 }
 
 // moveLongestValues takes the longest values out of their column. Those of the first column move above their rows. Any
 // other column moves below the rows as a whole.
-func (t *table) moveLongestValues(widths []int) {
+func (t *Table) moveLongestValues(widths []int) {
 	column := 1 + slices.Index(widths[1:], slices.Max(widths[1:]))
-	if widths[0] <= max(widths[column], minWrapWidth, displayWidth(t.header[0])) {
-		t.moveColumnBelowRows(column, strings.ToLower(t.header[column])+": ")
+	if widths[0] <= max(widths[column], minWrapWidth, Width(t.Header[0])) {
+		t.moveColumnBelowRows(column, strings.ToLower(t.Header[column])+": ")
 		return
 	}
 
 	// Names of about the same length move together, so that their rows look alike.
 	for _, row := range t.rows {
-		if displayWidth(row.cells[0].text) > widths[0]*3/4 {
+		if Width(row.cells[0].Text) > widths[0]*3/4 {
 			row.above = row.cells[0]
-			row.cells[0] = cell{}
+			row.cells[0] = Cell{}
 		}
 	}
 }
 
-func (t *table) moveColumnBelowRows(column int, label string) {
+func (t *Table) moveColumnBelowRows(column int, label string) {
 	for _, row := range t.rows {
-		if item := row.cells[column]; item.text != emptyCellText {
-			row.below = append(row.below, cell{label + item.text, item.color})
+		if item := row.cells[column]; item.Text != emptyCellText {
+			row.below = append(row.below, Cell{label + item.Text, item.Color})
 		}
 	}
 	t.removeColumn(column)
 }
 
 // moveResultRemarksBelowRows shortens results such as "running, still fails on web-01" to their first part.
-func (t *table) moveResultRemarksBelowRows() {
-	column := slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
+func (t *Table) moveResultRemarksBelowRows() {
+	column := slices.IndexFunc(t.Header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
 	if column < 0 {
 		return
 	}
 	for _, row := range t.rows {
 		result := &row.cells[column]
-		if first, rest, found := strings.Cut(result.text, ", "); found && displayWidth(result.text) > minWrapWidth {
-			result.text = first
-			row.below = slices.Insert(row.below, 0, cell{rest, result.color})
+		if first, rest, found := strings.Cut(result.Text, ", "); found && Width(result.Text) > minWrapWidth {
+			result.Text = first
+			row.below = slices.Insert(row.below, 0, Cell{rest, result.Color})
 		}
 	}
 }
 
-func (t *table) totalWidth(widths []int) int {
+func (t *Table) totalWidth(widths []int) int {
 	total := t.columnGap() * (len(widths) - 1)
 	for _, width := range widths {
 		total += width
