@@ -166,10 +166,10 @@ func TestDiagnoseMachines(t *testing.T) {
 			}
 			assertHasPrefixes(t, checkLines(&h, "web-12"),
 				"fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: "+
-					"salt 'web-12' state.apply saltpeter.wrapper")
+					"salt web-12 state.apply saltpeter.wrapper")
 			assertHasPrefixes(t, checkLines(&h, "odd's"),
 				`fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: `+
-					`salt 'odd'\''s' state.apply`)
+					`salt odd\''s' state.apply`)
 			assertHasPrefixes(t, checkLines(&h, "db19"), "ok key: ",
 				"fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
 			assertHasPrefixes(t, checkLines(&h, "ghost"), "fail key: no master has accepted a key of minion ghost")
@@ -180,22 +180,22 @@ func TestDiagnoseMachines(t *testing.T) {
 				"fail wrapper: /usr/local/bin/sp_wrapper on noexec can't be executed (exit 126)")
 			assertHasPrefixes(t, checkLines(&h, "folder"),
 				"fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: "+
-					"salt 'folder' state.apply")
+					"salt folder state.apply")
 			assertHasPrefixes(t, checkLines(&h, "mode"),
 				"fail wrapper: /usr/local/bin/sp_wrapper on mode has no execute permission: "+
-					"salt 'mode' state.apply")
+					"salt mode state.apply")
 			assertHasPrefixes(t, checkLines(&h, "anew"),
 				"fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, "+
 					"where another one is accepted: "+
-					"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
+					"if the host was reinstalled: salt-key -d anew, restart salt-minion there, salt-key -a anew")
 			assertHasPrefixes(t, checkLines(&h, "new-1"),
 				"fail key: no master has accepted a key of minion new-1; a key is pending on n-a, n-b: accept it: "+
-					"salt-key -a 'new-1'")
+					"salt-key -a new-1")
 			assertHasPrefixes(t, checkLines(&h, "unloved"),
 				"fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
 			assertHasPrefixes(t, checkLines(&h, "blank"),
 				"warn data: its grains and pillar are not cached on n-a, n-b, or have errors, so jobs must ask the "+
-					"minion itself: once its pillar renders: salt 'blank' saltutil.refresh_pillar")
+					"minion itself: once its pillar renders: salt blank saltutil.refresh_pillar")
 			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there",
 				"fail ping: minion waits does not answer")
 			if other := checkLines(&h, "elsewhere"); len(other) != 6 {

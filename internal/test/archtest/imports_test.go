@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-const modulePath = "github.com/syscollective/saltpeter/internal/model"
+const modulePath = "github.com/syscollective/saltpeter"
 
 // floors lists the top folders from the bottom up. ARCHITECTURE.md shows the same tree.
 var floors = [][]string{
