@@ -42,11 +42,11 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 	env.assertFindings(findings, "m2",
 		"fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
 	env.assertFindings(findings, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ",
-		"salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
+		"salt-key -d m3, restart salt-minion there, salt-key -a m3")
 	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; a key is pending on ",
-		"accept it: salt-key -a 'm4'")
+		"accept it: salt-key -a m4")
 	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ",
-		"salt 'm5' saltutil.refresh_pillar")
+		"salt m5 saltutil.refresh_pillar")
 	env.assertFindings(findings, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
 	env.assertFindings(findings, "", "which other hosts can't reach: give the nodes addresses that machines can reach")
 	fleetFindings := env.runDoctor("--all")
@@ -84,7 +84,7 @@ func (e *testEnv) checkBrokenWrappers() {
 	silentListener, err := net.Listen("tcp", "127.28.28.28:8889") // never responds to a connection
 	e.must(err)
 	defer func() { e.must(silentListener.Close()) }()
-	applyHint := "salt 'm1' state.apply saltpeter.wrapper"
+	applyHint := "salt m1 state.apply saltpeter.wrapper"
 	for name, want := range map[string][]string{
 		"missing": {"sp_wrapper is missing (exit 127)", applyHint},
 		"mode":    {"has no execute permission", applyHint},
