@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -62,7 +64,7 @@ func InspectDataDir(dir, id string) (Lost, error) {
 }
 
 // FindMemberWithLeader asks the other members of a stopped node, and returns the answer of one that is in contact with
-// a leader. It uses only ID, ClusterID, Dial and TLS of cfg.
+// a leader, or that completes a majority which can elect one. It uses only ID, ClusterID, Dial and TLS of cfg.
 func FindMemberWithLeader(ctx context.Context, cfg Config, members []Member) (resp JoinResponse, found bool) {
 	port := &peerPortMux{
 		selfID: cfg.ID, clusterID: cfg.ClusterID, dial: cfg.Dial, tls: cfg.TLS, timings: Timings{}.withDefaults(),
@@ -70,11 +72,14 @@ func FindMemberWithLeader(ctx context.Context, cfg Config, members []Member) (re
 	}
 	// The log's end is given so that no member takes the sender for an outdated copy, or for a second cluster.
 	query := JoinRequest{ID: cfg.ID, Addr: cfg.ID, ClusterID: cfg.ClusterID, LastIndex: math.MaxUint64, Returns: true}
+	voters := len(slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Voter }))
+	var running atomic.Int32
 	return firstSuccessfulResponse(ctx, members, func(ctx context.Context, m Member) (resp JoinResponse, ok bool) {
 		if m.ID != cfg.ID {
 			resp, _ = port.sendJoinRequest(ctx, anyNodeID, m.Addr, query) // a lost member doesn't answer
 		}
-		return resp, resp.Leader != ""
+		completesMajority := m.Voter && resp.ID == m.ID && 2*int(running.Add(1)) > voters
+		return resp, resp.Leader != "" || completesMajority
 	})
 }
 

@@ -41,8 +41,8 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	return preview, explainRecoveryError(n, err)
 }
 
-// FindMemberWithLeader returns the name of another member that says it has a leader, or "" if none does. An error
-// means that no member could be asked.
+// FindMemberWithLeader returns the name of another member that has a leader or can elect one, or else "". An
+// error means that no member could be asked.
 func (r *RecoveryPreview) FindMemberWithLeader(ctx context.Context, n config.Node) (name string, err error) {
 	if r.Alone || len(r.Members) == 0 {
 		return "", nil

@@ -90,8 +90,9 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	case err != nil:
 		printStdout("The other nodes can't be asked whether they have a leader (see --key-file): %v\n", err)
 	case name != "":
-		return model.Errorf(model.CodeConflict, "%s has a leader, so a recovery would make a second cluster",
-			name).WithHint("start or replace this node; to give up the running cluster instead, stop its nodes first")
+		return model.Errorf(model.CodeConflict,
+			"%s has a leader or can elect one, so a recovery would make a second cluster", name).
+			WithHint("start or replace this node; to give up the running cluster instead, stop its nodes first")
 	}
 
 	printStdout("Cluster %s, according to node %s: %s, log up to index %d (term %d).\n",

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
 func TestRecoverChangesNodeOnlyWhenConfirmed(t *testing.T) {
@@ -70,7 +68,7 @@ func TestRecoverRefusesWhileMemberHasLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	nodes, stop := startThreeVoters(t, dir)
+	stop := startThreeVoters(t, dir)
 	assertRecovers := func(want bool, wantCode int) {
 		t.Helper()
 		code := runRecover([]string{"-y", "--data-dir", dir, "--node-file", dir + "/node"})
@@ -81,7 +79,6 @@ func TestRecoverRefusesWhileMemberHasLeader(t *testing.T) {
 	}
 
 	stop["c"]()
-	await.True(t, "another leader", func() bool { return slices.Contains([]string{"a", "b"}, nodes["a"].LeaderID()) })
 	assertRecovers(false, exitFailed)
 
 	stop["a"]()
@@ -95,7 +92,7 @@ type emptyFSM struct{ raft.FSM }
 func (emptyFSM) Apply(*raft.Log) any { return []any{} }
 
 // startThreeVoters runs the nodes a, b and c, of which c uses the data directory dir.
-func startThreeVoters(t *testing.T, dir string) (nodes map[string]*cluster.Node, stop map[string]func()) {
+func startThreeVoters(t *testing.T, dir string) (stop map[string]func()) {
 	keyring, err := keys.Load(dir + "/key")
 	if err != nil {
 		t.Fatal(err)
@@ -112,11 +109,10 @@ func startThreeVoters(t *testing.T, dir string) (nodes map[string]*cluster.Node,
 	}
 
 	stop = map[string]func(){}
-	nodes = map[string]*cluster.Node{}
 	for i, peer := range peers {
 		cfg := cluster.Config{
 			ID: peer.ID, ClusterID: "x", Dir: t.TempDir(), FSM: emptyFSM{}, Peers: peers, Listener: listeners[i],
-			Advertise: peer.Addr, Timings: cluster.Timings{Slow: 3},
+			Advertise: peer.Addr, Name: peer.ID,
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", addr)
 			},
@@ -134,7 +130,6 @@ func startThreeVoters(t *testing.T, dir string) (nodes map[string]*cluster.Node,
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- node.Run(ctx) }()
-		nodes[peer.ID] = node
 		stop[peer.ID] = sync.OnceFunc(func() {
 			cancel()
 			if err := errors.Join(<-done, node.Close()); err != nil {
@@ -143,5 +138,5 @@ func startThreeVoters(t *testing.T, dir string) (nodes map[string]*cluster.Node,
 		})
 		t.Cleanup(stop[peer.ID])
 	}
-	return nodes, stop
+	return stop
 }
