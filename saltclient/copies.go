@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // This file reads what Salt's copies of a machine's data say about one target expression.
@@ -128,7 +128,7 @@ func (m *Masters) newInquirySurvey(e TargetExpression, inquiries []*inquiry) sur
 	for _, q := range inquiries {
 		s.machines = append(s.machines, q.machine)
 	}
-	if len(inquiries) > maxSmallPingSize || first.cause != optional.FoundByMatch || len(first.copies.minion) > 0 {
+	if len(inquiries) > maxSmallPingSize || first.cause != targeting.FoundByMatch || len(first.copies.minion) > 0 {
 		s.maxWait = busyAnswerWait
 	}
 

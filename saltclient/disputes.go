@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // Salt has several copies of a machine's grains and pillar: each master's cache, and the minion's memory, with a pillar
 // for each master. A machine is a suspect if one copy is known to refuse it, and another may match it. This file
-// remembers the suspects and their rulings, and implements optional.DisputeSettler. inquiry.go makes the rulings.
+// remembers the suspects and their rulings, and implements targeting.DisputeSettler. inquiry.go makes the rulings.
 
 const (
 	// rulingLifetime is how long a ruling is reused while the masters' caches have the same answers. A silent minion
@@ -47,7 +47,7 @@ type dispute struct {
 	suspectedAt time.Time // when a match last needed the ruling
 	pending     *inquiry  // nil if none is in progress
 
-	ruling        optional.Ruling // a silent minion keeps the one from its last answer, and also ruledOn
+	ruling        targeting.Ruling // a silent minion keeps the one from its last answer, and also ruledOn
 	ruledOn       copies
 	validUntil    time.Time // zero if there is no ruling, or it is known to be outdated
 	validOn       verdicts  // the caches during the last inquiry
@@ -170,7 +170,7 @@ func (m *Masters) TargetsMinionData(job *model.Job) bool {
 	return m.expand(jobTargetExpression(job)).hasDataTerm()
 }
 
-// FindSuspects implements [optional.DisputeSettler].
+// FindSuspects implements [targeting.DisputeSettler].
 func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	m.disputes.mu.Lock()
 	defer m.disputes.mu.Unlock()
@@ -181,7 +181,7 @@ func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	})
 }
 
-// SettleAhead implements [optional.DisputeSettler].
+// SettleAhead implements [targeting.DisputeSettler].
 func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 	e := jobTargetExpression(job)
 	var machines []string
@@ -192,21 +192,21 @@ func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 		}
 	}
 	m.disputes.mu.Unlock()
-	m.settle(ctx, e, sortUnique(machines), optional.FoundByMatch, rulingRefreshLead, func(string, optional.Ruling) {})
+	m.settle(ctx, e, sortUnique(machines), targeting.FoundByMatch, rulingRefreshLead, func(string, targeting.Ruling) {})
 }
 
-// Settle implements [optional.DisputeSettler].
+// Settle implements [targeting.DisputeSettler].
 func (m *Masters) Settle(
-	ctx context.Context, job *model.Job, machines []string, cause optional.Suspicion,
-	report func(string, optional.Ruling),
+	ctx context.Context, job *model.Job, machines []string, cause targeting.Suspicion,
+	report func(string, targeting.Ruling),
 ) {
 	m.settle(ctx, jobTargetExpression(job), machines, cause, 0, report)
 }
 
 // settle reuses rulings and joins inquiries only for the suspects of a match. The other causes are newer than those.
 func (m *Masters) settle(
-	ctx context.Context, e TargetExpression, machines []string, cause optional.Suspicion, lead time.Duration,
-	report func(string, optional.Ruling),
+	ctx context.Context, e TargetExpression, machines []string, cause targeting.Suspicion, lead time.Duration,
+	report func(string, targeting.Ruling),
 ) {
 	canAsk := m.canAsk(m.expand(e))
 	var wg sync.WaitGroup
@@ -221,13 +221,13 @@ func (m *Masters) settle(
 		if canAsk {
 			d = m.disputes.findOrAddMachineLocked(record, machine)
 		}
-		if ruling := d.ruling; cause == optional.FoundByMatch && d.isReusable(lead) {
+		if ruling := d.ruling; cause == targeting.FoundByMatch && d.isReusable(lead) {
 			wg.Go(func() { report(machine, ruling) })
 			continue
 		}
-		if cause != optional.FoundByMatch || d.pending == nil {
+		if cause != targeting.FoundByMatch || d.pending == nil {
 			d.pending = &inquiry{machine: machine, cause: cause, dispute: d, done: make(chan struct{})}
-			d.pending.isAskedOnce = cause == optional.FoundByMatch && d.caches.has(no) && !d.caches.has(yes)
+			d.pending.isAskedOnce = cause == targeting.FoundByMatch && d.caches.has(no) && !d.caches.has(yes)
 			if d.pending.isAskedOnce {
 				leaving = append(leaving, d.pending)
 			} else {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -81,10 +81,10 @@ func TestDeclineOfMinionThatCannotBeAskedFailsUnlessMastersRefuseIt(t *testing.T
 			s := newSite(t)
 			listMasters := func() []saltclient.Master { return s.masters }
 			masters := saltclient.NewMasters(saltclient.Options{Masters: listMasters})
-			var got optional.Ruling
+			var got targeting.Ruling
 
-			masters.Settle(t.Context(), compoundJob("G@role:db"), []string{machine}, optional.Declined,
-				func(_ string, ruling optional.Ruling) { got = ruling })
+			masters.Settle(t.Context(), compoundJob("G@role:db"), []string{machine}, targeting.Declined,
+				func(_ string, ruling targeting.Ruling) { got = ruling })
 
 			if suspects := masters.FindSuspects(compoundJob("G@role:db"), []string{machine}); len(suspects) > 0 {
 				t.Errorf("%s gets no launch with which it could show a refresh", machine)
@@ -97,13 +97,13 @@ func TestDeclineOfMinionThatCannotBeAskedFailsUnlessMastersRefuseIt(t *testing.T
 }
 
 // settleAll returns the ruling on each suspect of the role db, and how long it took.
-func (s *site) settleAll(machines ...string) (rulings map[string]optional.Ruling, took map[string]time.Duration) {
+func (s *site) settleAll(machines ...string) (rulings map[string]targeting.Ruling, took map[string]time.Duration) {
 	job, start := compoundJob("G@role:db"), time.Now()
 	s.Resolve(s.t.Context(), *job, nil, false)
-	rulings, took = map[string]optional.Ruling{}, map[string]time.Duration{}
+	rulings, took = map[string]targeting.Ruling{}, map[string]time.Duration{}
 	var mu sync.Mutex
-	s.Settle(s.t.Context(), job, s.FindSuspects(job, machines), optional.FoundByMatch,
-		func(machine string, ruling optional.Ruling) {
+	s.Settle(s.t.Context(), job, s.FindSuspects(job, machines), targeting.FoundByMatch,
+		func(machine string, ruling targeting.Ruling) {
 			mu.Lock()
 			defer mu.Unlock()
 			rulings[machine], took[machine] = ruling, time.Since(start)

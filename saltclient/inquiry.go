@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -26,14 +26,14 @@ const (
 )
 
 var (
-	mayStart = optional.Ruling{State: model.Launched}
-	hasLeft  = optional.Ruling{State: model.Unmatched, Text: "it no longer matches the targets"}
+	mayStart = targeting.Ruling{State: model.Launched}
+	hasLeft  = targeting.Ruling{State: model.Unmatched, Text: "it no longer matches the targets"}
 )
 
 // inquiry is one attempt to make a ruling on one machine.
 type inquiry struct {
 	machine string
-	cause   optional.Suspicion
+	cause   targeting.Suspicion
 	dispute *dispute
 	// isAskedOnce is true until the first answer of a machine that all masters refuse. That is how most roles end, so
 	// its minion gets only one call. It then doesn't show all its masters.
@@ -43,7 +43,7 @@ type inquiry struct {
 	renewal renewal // zero before it
 
 	done   chan struct{} // closed once ruling is set
-	ruling optional.Ruling
+	ruling targeting.Ruling
 }
 
 // inquire ends each of the inquiries. They must have the same values for cause and isAskedOnce.
@@ -96,7 +96,7 @@ func (m *Masters) endUndisputed(ctx context.Context, e TargetExpression, open []
 }
 
 // ruleOnAnswersLocked returns false while the machine is disputed. A minion says yes if any of its pillars does.
-func (q *inquiry) ruleOnAnswersLocked(last renewal) (optional.Ruling, bool) {
+func (q *inquiry) ruleOnAnswersLocked(last renewal) (targeting.Ruling, bool) {
 	claims := q.copies.minion.has(yes)
 	caches := q.copies.cachesOfItsMasters()
 	// Before Salt 3008, a renewal that meets a broken pillar destroys the cache that had the role.
@@ -115,35 +115,35 @@ func (q *inquiry) ruleOnAnswersLocked(last renewal) (optional.Ruling, bool) {
 }
 
 // ruleOnSilenceLocked decides about a machine whose minion hasn't answered, or can't be asked.
-func (q *inquiry) ruleOnSilenceLocked(canAsk bool) optional.Ruling {
+func (q *inquiry) ruleOnSilenceLocked(canAsk bool) targeting.Ruling {
 	caches, d := q.copies.caches, q.dispute
 	isRefused := caches.has(no) && !caches.has(yes)
 	switch q.cause {
-	case optional.Declined:
+	case targeting.Declined:
 		if isRefused || (!canAsk && len(caches) == 0) {
 			return hasLeft
 		}
 		return q.failure()
-	case optional.Reloaded:
+	case targeting.Reloaded:
 		if isRefused {
 			return hasLeft
 		} else if !canAsk {
 			return mayStart
 		}
 		text := q.machine + " has reloaded its data during the splay, and doesn't say whether it still matches"
-		return optional.Ruling{State: model.NotStarted, Text: text, IsSilent: true}
+		return targeting.Ruling{State: model.NotStarted, Text: text, IsSilent: true}
 	}
 
 	switch {
 	case q.keepsEarlierAnswerLocked():
-		return optional.Ruling{State: d.ruling.State, Text: d.ruling.Text, IsSilent: true}
+		return targeting.Ruling{State: d.ruling.State, Text: d.ruling.Text, IsSilent: true}
 	case !d.isIncluded:
-		return optional.Ruling{State: model.Unmatched, Text: hasLeft.Text, IsSilent: true}
+		return targeting.Ruling{State: model.Unmatched, Text: hasLeft.Text, IsSilent: true}
 	case caches.has(yes) && caches.has(no):
 		text := "on whether it matches the targets, " + caches.String()
-		return optional.Ruling{State: model.Launched, Text: text, IsSilent: true, IsGuess: true}
+		return targeting.Ruling{State: model.Launched, Text: text, IsSilent: true, IsGuess: true}
 	default:
-		return optional.Ruling{State: model.Launched, IsSilent: true}
+		return targeting.Ruling{State: model.Launched, IsSilent: true}
 	}
 }
 
@@ -151,12 +151,12 @@ func (q *inquiry) ruleOnSilenceLocked(canAsk bool) optional.Ruling {
 // answer since.
 func (q *inquiry) keepsEarlierAnswerLocked() bool {
 	earlier := q.dispute.ruledOn
-	return q.cause == optional.FoundByMatch && len(q.copies.minion) == 0 && len(earlier.minion) > 0 &&
+	return q.cause == targeting.FoundByMatch && len(q.copies.minion) == 0 && len(earlier.minion) > 0 &&
 		!q.copies.caches.contradicts(earlier.caches)
 }
 
 // failure says who says what, and gives the cure.
-func (q *inquiry) failure() optional.Ruling {
+func (q *inquiry) failure() targeting.Ruling {
 	answer, caches := no, q.copies.caches
 	if q.copies.minion.has(yes) {
 		answer = yes
@@ -177,11 +177,11 @@ func (q *inquiry) failure() optional.Ruling {
 	if len(caches) > 0 {
 		text += ", " + caches.String()
 	}
-	return optional.Ruling{State: model.NotStarted, Text: text + "; " + cure}
+	return targeting.Ruling{State: model.NotStarted, Text: text + "; " + cure}
 }
 
 // endLocked remembers the ruling, unless the inquiry was cut short.
-func (q *inquiry) endLocked(ctx context.Context, ruling optional.Ruling) {
+func (q *inquiry) endLocked(ctx context.Context, ruling targeting.Ruling) {
 	defer close(q.done)
 	q.ruling = ruling
 	d := q.dispute

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
@@ -59,7 +59,7 @@ type Options struct {
 	LastRun func(TargetExpression) (members, unmatched []string)
 	// Members returns the machines of a job's own last run. If it is set, LastRun is used only while a master
 	// doesn't answer.
-	Members func(*model.Job) optional.Members
+	Members func(*model.Job) targeting.Members
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -301,9 +301,9 @@ func (s *simulatedSite) disturbMachine(m *siteMachine, master string) string {
 }
 
 // settle applies the rulings on some machines of a run, and returns the machines that don't get the launch.
-func (s *simulatedSite) settle(run *siteRun, machines []string, cause optional.Suspicion) (ended []string) {
+func (s *simulatedSite) settle(run *siteRun, machines []string, cause targeting.Suspicion) (ended []string) {
 	var mu sync.Mutex
-	s.Settle(s.t.Context(), s.job, machines, cause, func(machine string, ruling optional.Ruling) {
+	s.Settle(s.t.Context(), s.job, machines, cause, func(machine string, ruling targeting.Ruling) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch ruling.State {
@@ -342,7 +342,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 	drop := func(ended []string) {
 		silent = slices.DeleteFunc(silent, func(name string) bool { return slices.Contains(ended, name) })
 	}
-	drop(s.settle(&run, s.FindSuspects(s.job, silent), optional.FoundByMatch))
+	drop(s.settle(&run, s.FindSuspects(s.job, silent), targeting.FoundByMatch))
 	run.ran = make(map[string]int)
 	s.OnExecute(func(minion string, _ *saltclient.Publication) saltclient.Return {
 		run.ran[minion]++
@@ -355,7 +355,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 		for _, refusal := range s.Refused(ctx, id, silent) {
 			ended := []string{refusal.Machine}
 			if refusal.Unmatched {
-				ended = s.settle(&run, ended, optional.Declined)
+				ended = s.settle(&run, ended, targeting.Declined)
 			}
 			isFirst = isFirst || len(ended) == 0
 			drop(ended)

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
@@ -56,8 +56,8 @@ func (s *site) replaceLeader() {
 	s.Masters = saltclient.NewMasters(saltclient.Options{
 		Masters: func() []saltclient.Master { return s.masters },
 		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.otherJobsMembers, nil },
-		Members: func(*model.Job) optional.Members {
-			return optional.Members{Current: s.members, Former: s.membersBeforeEdit, Picked: s.picked}
+		Members: func(*model.Job) targeting.Members {
+			return targeting.Members{Current: s.members, Former: s.membersBeforeEdit, Picked: s.picked}
 		},
 		Publication: builder.Publication,
 		QuestionID:  s.nextID,
@@ -78,8 +78,8 @@ func (s *site) withoutLeavers(job *model.Job, found []model.ResolvedMachine) []m
 		names = append(names, machine.Machine)
 	}
 	var states sync.Map
-	s.Settle(s.t.Context(), job, s.FindSuspects(job, names), optional.FoundByMatch,
-		func(machine string, ruling optional.Ruling) { states.Store(machine, ruling.State) })
+	s.Settle(s.t.Context(), job, s.FindSuspects(job, names), targeting.FoundByMatch,
+		func(machine string, ruling targeting.Ruling) { states.Store(machine, ruling.State) })
 	return slices.DeleteFunc(found, func(machine model.ResolvedMachine) bool {
 		state, _ := states.Load(machine.Machine)
 		return state == model.Unmatched

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // departedMachinesError is returned by a launcher if machines have left their job since its run began.
@@ -20,7 +20,7 @@ type departedMachinesError interface {
 func (r *runController) findDepartedMachines(
 	ctx context.Context, run *model.Run, job *model.Job, matched []model.ResolvedMachine,
 ) []string {
-	recorder, ok := r.leader.state.(optional.DepartureRecorder)
+	recorder, ok := r.leader.state.(targeting.DepartureRecorder)
 	if !ok || len(run.Machines) == 0 {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sets"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
@@ -30,12 +30,12 @@ const (
 type suspectGroup struct {
 	publisher *launchPublisher
 	part      *model.Launch
-	cause     optional.Suspicion
+	cause     targeting.Suspicion
 }
 
 // disputeSettlerFor returns nil if the job can have no disputes.
-func (l *leaderTermState) disputeSettlerFor(job *model.Job) optional.DisputeSettler {
-	settler, ok := abilityOf[optional.DisputeSettler](l.launcherFor(l.state.View().Settings()))
+func (l *leaderTermState) disputeSettlerFor(job *model.Job) targeting.DisputeSettler {
+	settler, ok := abilityOf[targeting.DisputeSettler](l.launcherFor(l.state.View().Settings()))
 	if !ok || !settler.TargetsMinionData(job) {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (l *leaderTermState) disputeSettlerFor(job *model.Job) optional.DisputeSett
 
 // settleAhead finds the suspects of a task's jobs, and gets their rulings before the jobs are due.
 func (p *targetPrefetcher) settleAhead(
-	ctx context.Context, settler optional.DisputeSettler, task targetPrefetchTask, job *model.Job,
+	ctx context.Context, settler targeting.DisputeSettler, task targetPrefetchTask, job *model.Job,
 ) {
 	if settler.SearchForHolders(ctx, job) {
 		task.queuedAt = time.Now()
@@ -97,21 +97,21 @@ func (s *Scheduler) HasHadSuspect(run uint64) bool {
 // awaitRulings returns the rulings on the suspects among the machines.
 func (r *runController) awaitRulings(
 	ctx context.Context, job *model.Job, machines []string,
-) map[string]optional.Ruling {
+) map[string]targeting.Ruling {
 	settler := r.leader.disputeSettlerFor(job)
 	suspects := r.leader.findSuspects(job, machines)
 	if settler == nil || len(suspects) == 0 {
 		return nil
 	}
 	r.hasHadSuspect.Store(true)
-	rulings := make(map[string]optional.Ruling)
+	rulings := make(map[string]targeting.Ruling)
 	var mu sync.Mutex // guards rulings
-	add := func(machine string, ruling optional.Ruling) {
+	add := func(machine string, ruling targeting.Ruling) {
 		mu.Lock()
 		defer mu.Unlock()
 		rulings[machine] = ruling
 	}
-	settler.Settle(ctx, job, suspects, optional.FoundByMatch, add)
+	settler.Settle(ctx, job, suspects, targeting.FoundByMatch, add)
 	return rulings
 }
 
@@ -177,11 +177,11 @@ func (p *launchPublisher) holdSuspects() {
 	isSuspect := sets.Of(suspects)
 	p.holdForRulingLocked(slices.DeleteFunc(slices.Clone(p.batch.targets), func(t *watchedTarget) bool {
 		return !isSuspect[t.machine.name] || t.wrapperSeen
-	}), optional.FoundByMatch)
+	}), targeting.FoundByMatch)
 }
 
 // holdForRulingLocked requires the silenceTracker's lock.
-func (p *launchPublisher) holdForRulingLocked(targets []*watchedTarget, cause optional.Suspicion) {
+func (p *launchPublisher) holdForRulingLocked(targets []*watchedTarget, cause targeting.Suspicion) {
 	leader := p.controller.leader
 	part := emptyPartOf(p.launch)
 	for _, target := range targets {
@@ -209,10 +209,10 @@ func (l *leaderTermState) needsRulingBeforeGrant(req *model.GrantRequest) bool {
 	case p.settler == nil || target.isRechecked || target.wait == awaitsRuling:
 	case req.HasReloaded:
 		target.isRechecked = true
-		p.holdForRulingLocked([]*watchedTarget{target}, optional.Reloaded)
+		p.holdForRulingLocked([]*watchedTarget{target}, targeting.Reloaded)
 	case target.lastRuling.IsGuess:
 		target.isRechecked = true
-		p.holdForRulingLocked([]*watchedTarget{target}, optional.FoundByMatch)
+		p.holdForRulingLocked([]*watchedTarget{target}, targeting.FoundByMatch)
 	}
 	return target.wait == awaitsRuling
 }
@@ -242,7 +242,7 @@ func (l *leaderTermState) settleSuspects(ctx context.Context) {
 	l.suspects.consume(ctx, func(groups []suspectGroup) {
 		for _, group := range groups {
 			p := group.publisher
-			apply := func(machine string, ruling optional.Ruling) {
+			apply := func(machine string, ruling targeting.Ruling) {
 				p.queuePart(ctx, &wg, p.applyRuling(machine, ruling, group.cause))
 			}
 			wg.Go(func() { p.settler.Settle(ctx, p.job, group.part.Machines, group.cause, apply) })
@@ -252,7 +252,7 @@ func (l *leaderTermState) settleSuspects(ctx context.Context) {
 
 // applyRuling ends the machine's target, or its wait. In the second case, it returns the machine's part of the launch.
 func (p *launchPublisher) applyRuling(
-	machine string, ruling optional.Ruling, cause optional.Suspicion,
+	machine string, ruling targeting.Ruling, cause targeting.Suspicion,
 ) *model.Launch {
 	tracker, now := p.controller.leader.silence, p.controller.leader.clock.now()
 	tracker.mu.Lock()
@@ -263,12 +263,12 @@ func (p *launchPublisher) applyRuling(
 		return nil
 	}
 	startWindow := p.controller.leader.state.View().Settings().StartWindow
-	if cause == optional.Reloaded && ruling.IsSilent && now < target.splayEnd+startWindow {
+	if cause == targeting.Reloaded && ruling.IsSilent && now < target.splayEnd+startWindow {
 		target.isRechecked = false // its master may be restarting, so the wrapper's next request asks again
 		target.setWait(notWaiting, now)
 		return nil
 	}
-	if cause == optional.Declined {
+	if cause == targeting.Declined {
 		target.declines++
 	}
 	if target.declines > maxDeclines && ruling.State == model.Launched {
@@ -292,7 +292,7 @@ func (p *launchPublisher) applyRuling(
 }
 
 // declinedInError is the ruling on a machine that matches, but can't get its launch again.
-func declinedInError(machine string) optional.Ruling {
+func declinedInError(machine string) targeting.Ruling {
 	text := machine + " declined because of its old grains or pillar, but matches now: start the job there again"
-	return optional.Ruling{State: model.NotStarted, Text: text}
+	return targeting.Ruling{State: model.NotStarted, Text: text}
 }

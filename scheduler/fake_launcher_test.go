@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
@@ -132,10 +132,10 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 	}
 }
 
-func (f *fakeLauncher) Members(job *model.Job) optional.Members {
+func (f *fakeLauncher) Members(job *model.Job) targeting.Members {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return optional.Members{Current: f.members[job.Name]}
+	return targeting.Members{Current: f.members[job.Name]}
 }
 
 func (f *fakeLauncher) Resolve(

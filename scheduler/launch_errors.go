@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // Sometimes a machine is up, but the wrapper that should run the command never connects. The wrapper may not be
@@ -84,7 +84,7 @@ func (t *silenceTracker) recordLaunchRefusals(
 		}
 	}
 	if len(declined) > 0 {
-		declined[0].batch.publisher.holdForRulingLocked(declined, optional.Declined)
+		declined[0].batch.publisher.holdForRulingLocked(declined, targeting.Declined)
 	}
 }
 

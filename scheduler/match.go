@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // A run begins by finding the machines that its job's target expression matches. The launcher (usually Salt) knows the
@@ -119,7 +119,7 @@ func (r *runController) fallbackMachinesFromLastRun(
 	anyStandby := false
 	const firstIndex = 0
 	view.TargetsOf(last.Num, firstIndex, func(t model.Target) bool {
-		if optional.IsMember(&t) {
+		if targeting.IsMember(&t) {
 			matched = append(matched, model.ResolvedMachine{Machine: t.Machine, Up: true})
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -31,7 +31,7 @@ func (*roleLauncher) FindSuspects(*model.Job, []string) []string        { return
 func (*roleLauncher) SearchForHolders(context.Context, *model.Job) bool { return false }
 func (*roleLauncher) SettleAhead(context.Context, *model.Job)           {}
 func (*roleLauncher) Settle(
-	context.Context, *model.Job, []string, optional.Suspicion, func(string, optional.Ruling),
+	context.Context, *model.Job, []string, targeting.Suspicion, func(string, targeting.Ruling),
 ) {
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
@@ -80,7 +80,7 @@ func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cached
 
 func (p *targetPrefetcher) keyOf(settings *model.Settings, job *model.Job) prefetchKey {
 	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
-	if reader, ok := abilityOf[optional.MemberReader](p.leader.launcherFor(settings)); ok {
+	if reader, ok := abilityOf[targeting.MemberReader](p.leader.launcherFor(settings)); ok {
 		key.members = reader.Members(job).Key()
 	}
 	return key

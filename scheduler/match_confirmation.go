@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -48,7 +48,7 @@ type matchQuestion struct {
 // expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
 func (p *targetPrefetcher) expandedTargets(job *model.Job) string {
 	launcher := p.leader.launcherFor(p.leader.state.View().Settings())
-	if expander, ok := abilityOf[optional.TargetExpander](launcher); ok {
+	if expander, ok := abilityOf[targeting.TargetExpander](launcher); ok {
 		return expander.ExpandedTargets(job)
 	}
 	return ""
@@ -196,7 +196,7 @@ func askEachMachine(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	if streamer, ok := abilityOf[optional.StreamingJudge](prestarter); ok {
+	if streamer, ok := abilityOf[targeting.StreamingJudge](prestarter); ok {
 		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
 	}
 	confirmed, err := prestarter.Judge(ctx, job, machines)

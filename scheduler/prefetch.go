@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -108,7 +108,7 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 // prefetchKey is equal for the jobs that match the same machines.
 type prefetchKey struct {
 	expression    string // see targetExpressionCacheKey
-	members       optional.MembersKey
+	members       targeting.MembersKey
 	picksMachines bool // such a match may include the machines that were picked last
 }
 

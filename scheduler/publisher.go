@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -24,8 +24,8 @@ type launchPublisher struct {
 	launch     *model.Launch
 	job        *model.Job
 	batch      *watchedLaunchBatch
-	settler    optional.DisputeSettler // nil if the job can have no disputes
-	cancel     context.CancelFunc      // nil until start is called
+	settler    targeting.DisputeSettler // nil if the job can have no disputes
+	cancel     context.CancelFunc       // nil until start is called
 	running    sync.WaitGroup
 
 	held           *inbox[*model.Launch] // the machines that await Salt

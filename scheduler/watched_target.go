@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // These types hold what the silenceTracker knows about targets, machines and batches. The tracker's lock guards them.
@@ -45,7 +45,7 @@ type watchedTarget struct {
 	// isRechecked is true once the wrapper's request to start has led to a new ruling.
 	isRechecked bool
 	// lastRuling has allowed the start. It is zero unless the machine was a suspect.
-	lastRuling optional.Ruling
+	lastRuling targeting.Ruling
 	// firstRequestAt is when the wrapper first asked to start without having a place in the launch window, or 0.
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.

@@ -4,14 +4,14 @@ import (
 	"context"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // This file applies the rulings on suspects (see disputes.go) to a command that Salt runs without a wrapper.
 
 // settleWaitingTargets comes before a launch without the wrapper is committed, because a leader that died in between
 // would leave the machines lost.
-func (r *runController) settleWaitingTargets(ctx context.Context, job *model.Job) map[string]optional.Ruling {
+func (r *runController) settleWaitingTargets(ctx context.Context, job *model.Job) map[string]targeting.Ruling {
 	var machines []string
 	const firstTarget = 0
 	r.leader.state.View().TargetsOf(r.num, firstTarget, func(t model.Target) bool {
@@ -65,7 +65,7 @@ func (w *wrapperlessLaunch) settleDeclines(
 	if len(fresh) > 0 {
 		w.hasHadSuspect.Store(true)
 		w.settling.Go(func() {
-			settler.Settle(ctx, w.job, fresh, optional.Declined, func(machine string, ruling optional.Ruling) {
+			settler.Settle(ctx, w.job, fresh, targeting.Declined, func(machine string, ruling targeting.Ruling) {
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				w.declined[machine] = &ruling
@@ -76,7 +76,7 @@ func (w *wrapperlessLaunch) settleDeclines(
 }
 
 // declineByRuling returns the result of a machine that has run nothing.
-func declineByRuling(machine string, ruling optional.Ruling) model.WrapperlessResult {
+func declineByRuling(machine string, ruling targeting.Ruling) model.WrapperlessResult {
 	if ruling.State == model.Launched {
 		ruling = declinedInError(machine)
 	}

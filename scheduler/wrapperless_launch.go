@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sets"
 )
 
@@ -58,7 +58,7 @@ type wrapperlessLaunch struct {
 	// startedAt is the time on the activeTimeClock when tracking began.
 	startedAt time.Duration
 	// rulings holds the rulings on the suspects, from before the launch.
-	rulings       map[string]optional.Ruling
+	rulings       map[string]targeting.Ruling
 	settling      sync.WaitGroup // the goroutines of settleDeclines
 	hasHadSuspect *atomic.Bool   // the run controller's
 
@@ -68,7 +68,7 @@ type wrapperlessLaunch struct {
 	// publishDelays holds, for each machine, how long retries have delayed sending the command.
 	publishDelays map[string]time.Duration
 	// declined holds the ruling on each machine whose own data doesn't match, or nil until there is one.
-	declined map[string]*optional.Ruling
+	declined map[string]*targeting.Ruling
 
 	// Only the goroutine that runs pollResults uses the following fields.
 	kills        map[string]*killAttemptState // keyed by machine
@@ -83,7 +83,7 @@ const maxLocationAge = 10 * time.Second
 // committed, because a leader that died in between would leave the machines lost.
 func (r *runController) locateNextBatch(ctx context.Context, run *model.Run, job *model.Job) {
 	view := r.leader.state.View()
-	locator, ok := abilityOf[optional.MachineLocator](r.leader.launcherFor(view.Settings()))
+	locator, ok := abilityOf[targeting.MachineLocator](r.leader.launcherFor(view.Settings()))
 	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
 		return
 	}
@@ -160,7 +160,7 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *model.R
 // launch, or zero if an earlier leader did.
 func (r *runController) trackWrapperlessLaunch(
 	ctx context.Context, launch *model.Launch, job *model.Job, proposedAt time.Time,
-	rulings map[string]optional.Ruling,
+	rulings map[string]targeting.Ruling,
 ) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.markBatchWrapperless(batch)
@@ -177,7 +177,7 @@ func (r *runController) trackWrapperlessLaunch(
 		startedAt:     r.leader.clock.now(),
 		publishedAt:   r.leader.clock.now(),
 		rulings:       rulings,
-		declined:      make(map[string]*optional.Ruling),
+		declined:      make(map[string]*targeting.Ruling),
 		unpublished:   make(map[string]bool),
 		kills:         make(map[string]*killAttemptState),
 		nextAssumeAt:  make(map[string]time.Duration),

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -49,7 +49,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
 		launcher := w.leader.launcherFor(w.leader.state.View().Settings())
-		if locator, ok := abilityOf[optional.MachineLocator](launcher); ok {
+		if locator, ok := abilityOf[targeting.MachineLocator](launcher); ok {
 			locator.Locate(ctx, remaining.Machines)
 			w.recordMachinesAlive(remaining.Machines)
 		}

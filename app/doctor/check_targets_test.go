@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
@@ -73,7 +73,7 @@ func TestDoctorNamesDisputedMachine(t *testing.T) {
 			m.CompilePillar("n-a", salttest.Data{Pillar: map[string]string{"role": "db"}})
 			m.Down = true
 		})
-		d.Salt.Client.Settle(t.Context(), job, []string{"db19"}, optional.Declined, func(string, optional.Ruling) {})
+		d.Salt.Client.Settle(t.Context(), job, []string{"db19"}, targeting.Declined, func(string, targeting.Ruling) {})
 
 		health, err := d.Diagnose(t.Context(), []string{"db19"})
 		if err != nil {

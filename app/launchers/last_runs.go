@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/model/departures"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -58,7 +58,7 @@ func (f *lastRunFinder) machines(e saltclient.TargetExpression) (members, _ []st
 
 // members implements [saltclient.Options.Members]. It reads the job's newest run on all machines, and the later runs
 // whose failures are still open.
-func (f *lastRunFinder) members(job *model.Job) (m optional.Members) {
+func (f *lastRunFinder) members(job *model.Job) (m targeting.Members) {
 	view := f.state.View()
 	key := targetsKey(job.TargetType, job.Targets)
 	last, lastJob := findLastFullRun(view, job.Name)
@@ -118,7 +118,7 @@ func findLastFullRun(view *fsm.View, name string) (num uint64, definition *model
 // readMembers returns the machines that a run's targets matched.
 func readMembers(view *fsm.View, run uint64) (members []string) {
 	view.TargetsOf(run, 0, func(t model.Target) bool {
-		if optional.IsMember(&t) {
+		if targeting.IsMember(&t) {
 			members = append(members, t.Machine)
 		}
 		return true

@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter/app/launchers/local"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/optional"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -85,11 +85,11 @@ type saltLauncher struct{ *saltclient.Masters }
 
 // The scheduler uses these optional interfaces if a launcher has them.
 var (
-	_ optional.DisputeSettler     = saltLauncher{}
-	_ optional.TargetExpander     = saltLauncher{}
-	_ optional.MachineLocator     = saltLauncher{}
-	_ optional.MemberReader       = saltLauncher{}
-	_ optional.StreamingJudge     = saltLauncher{}
+	_ targeting.DisputeSettler    = saltLauncher{}
+	_ targeting.TargetExpander    = saltLauncher{}
+	_ targeting.MachineLocator    = saltLauncher{}
+	_ targeting.MemberReader      = saltLauncher{}
+	_ targeting.StreamingJudge    = saltLauncher{}
 	_ scheduler.DirectLauncher    = saltLauncher{}
 	_ scheduler.BatchLauncher     = saltLauncher{}
 	_ scheduler.StreamingPinger   = saltLauncher{}

@@ -1,6 +1,6 @@
-// Package optional declares what the scheduler finds in its launcher and its state by type assertion, so that their
+// Package targeting declares what the scheduler finds in its launcher and its state by type assertion, so that their
 // packages can check it at compile time.
-package optional
+package targeting
 
 import (
 	"context"
