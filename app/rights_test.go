@@ -143,6 +143,8 @@ var expectedRights = slices.Concat(
 // silentLauncher matches machines, but starts no wrappers. Its runs stay unfinished until their start window ends.
 type silentLauncher struct{ scheduler.Launcher }
 
+func (silentLauncher) Place(*model.Job) string { return "" } // no standby wrappers
+
 func (silentLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
 }

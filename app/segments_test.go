@@ -63,7 +63,8 @@ type fakeLauncher struct{ scheduler.Launcher }
 func (fakeLauncher) Resolve(context.Context, model.Job, []string, bool) ([]model.ResolvedMachine, error) {
 	return []model.ResolvedMachine{{Machine: "m1", Up: true}}, nil
 }
-func (fakeLauncher) Certain() bool { return true }
+func (fakeLauncher) Place(*model.Job) string { return "" } // no standby wrappers
+func (fakeLauncher) Certain() bool           { return true }
 func (fakeLauncher) Publish(context.Context, *model.Launch, *model.Job, time.Duration) error {
 	return nil
 }

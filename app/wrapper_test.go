@@ -81,6 +81,8 @@ func (n *realNode) waitForEnd() model.Target {
 // stalledLauncher never finds a run's machines, so nothing is launched.
 type stalledLauncher struct{ scheduler.Launcher }
 
+func (stalledLauncher) Place(*model.Job) string { return "" } // no standby wrappers
+
 func (stalledLauncher) Resolve(
 	ctx context.Context, _ model.Job, _ []string, _ bool,
 ) ([]model.ResolvedMachine, error) {

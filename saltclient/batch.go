@@ -193,5 +193,5 @@ func (p *launchPayload) bundleGroupingKey() string {
 	return strings.Join(fields, "\x00")
 }
 
-// Gathers reports whether concurrent launches may be combined into one Salt job. It implements scheduler.BatchLauncher.
+// Gathers reports whether concurrent launches may be combined into one Salt job. It implements scheduler.Launcher.
 func (m *Masters) Gathers() bool { return m.opts.Together != nil && m.opts.Together() }

@@ -13,7 +13,7 @@ import (
 
 // Salt has several copies of a machine's grains and pillar: each master's cache, and the minion's memory, with a pillar
 // for each master. A machine is a suspect if one copy is known to refuse it, and another may match it. This file
-// remembers the suspects and their rulings, and implements targeting.DisputeSettler. inquiry.go makes the rulings.
+// remembers the suspects and their rulings, and implements scheduler.DisputeSettler. inquiry.go makes the rulings.
 
 const (
 	// rulingLifetime is how long a ruling is reused while the masters' caches have the same answers. A silent minion
@@ -170,7 +170,7 @@ func (m *Masters) TargetsMinionData(job *model.Job) bool {
 	return m.expand(jobTargetExpression(job)).hasDataTerm()
 }
 
-// FindSuspects implements [targeting.DisputeSettler].
+// FindSuspects implements scheduler.DisputeSettler.
 func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	m.disputes.mu.Lock()
 	defer m.disputes.mu.Unlock()
@@ -181,7 +181,7 @@ func (m *Masters) FindSuspects(job *model.Job, machines []string) []string {
 	})
 }
 
-// SettleAhead implements [targeting.DisputeSettler].
+// SettleAhead implements scheduler.DisputeSettler.
 func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 	e := jobTargetExpression(job)
 	var machines []string
@@ -195,7 +195,7 @@ func (m *Masters) SettleAhead(ctx context.Context, job *model.Job) {
 	m.settle(ctx, e, sortUnique(machines), targeting.FoundByMatch, rulingRefreshLead, func(string, targeting.Ruling) {})
 }
 
-// Settle implements [targeting.DisputeSettler].
+// Settle implements scheduler.DisputeSettler.
 func (m *Masters) Settle(
 	ctx context.Context, job *model.Job, machines []string, cause targeting.Suspicion,
 	report func(string, targeting.Ruling),

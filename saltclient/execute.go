@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/text/script"
 )
 
@@ -17,6 +18,9 @@ import (
 //
 // Without a wrapper, the node learns about the command only through Salt: it fetches the minion's result (see
 // execute_results.go), and calls Salt's saltutil functions to find or stop the command.
+
+// CanExecute implements scheduler.DirectLauncher. Salt can run a command without a wrapper.
+func (m *Masters) CanExecute() bool { return true }
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
 // after the deadline.
@@ -56,7 +60,7 @@ func (m *Masters) Execute(
 	unreached = append(unreached, silent...)
 	if target := jobTargetExpression(job); len(errs) == 0 && len(unreached) > 0 && target.Type != "list" {
 		if departed := m.findDeparted(ctx, target, unreached); len(departed) > 0 {
-			return unreached, unknownMinionsError{departed: departed}
+			return unreached, targeting.UnknownMachinesError{Departed: departed}
 		}
 	}
 	return unreached, errors.Join(errs...)

@@ -19,7 +19,7 @@ const (
 )
 
 // SearchForHolders makes suspects of the refused machines that say that they match, if a master that may have served
-// them is down. Only those that match get a call. It implements [targeting.DisputeSettler].
+// them is down. Only those that match get a call. It implements scheduler.DisputeSettler.
 func (m *Masters) SearchForHolders(ctx context.Context, job *model.Job) (hasFound bool) {
 	e := jobTargetExpression(job)
 	failing := slices.DeleteFunc(slices.Clone(m.lastListedConnections()), (*masterConnection).isWorking)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
@@ -123,11 +124,11 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 		a.connected, b.connected = []string{"m2"}, []string{"m2"}
 		publish := func() map[string]string {
 			err := m.Publish(t.Context(), newLaunch(7, "m1", "m2", "m3"), webJob, time.Minute)
-			renamed, _ := errors.AsType[unknownMinionsError](err)
-			if err != nil && renamed.unknown == nil {
+			renamed, _ := errors.AsType[targeting.UnknownMachinesError](err)
+			if err != nil && renamed.Unreachable == nil {
 				t.Error(err)
 			}
-			return renamed.unknown
+			return renamed.Unreachable
 		}
 		if renamed := publish(); renamed != nil { // no ping has been missed yet
 			t.Errorf("renamed before any missed ping = %v, want none", renamed)

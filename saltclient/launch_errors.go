@@ -11,7 +11,7 @@ import (
 
 // Refused returns a failure for each of the given machines on which the wrapper could not be started. A failure appears
 // only after the minion has reported it to a master. A decline appears only once, because the launch may then be sent
-// again. Refused implements scheduler.LaunchErrorSource.
+// again. Refused implements scheduler.Launcher.
 func (m *Masters) Refused(
 	ctx context.Context, launch model.LaunchID, machines []string,
 ) (failures []model.WrapperlessResult) {

@@ -340,7 +340,7 @@ func TestMatchCacheKeepsRarelyUsedEntry(t *testing.T) {
 func TestMastersFailWithoutMaster(t *testing.T) {
 	m := newStubMasters(Limits{})
 	_, resolveErr := m.Resolve(t.Context(), *webJob, nil, false)
-	_, pingErr := m.Ping(t.Context(), []string{"m1"})
+	_, pingErr := pingAndWait(t.Context(), m, []string{"m1"})
 	_, keyErrs := collectKeys(t, m, "m1", 9)
 	for _, err := range []error{
 		resolveErr, pingErr, errors.Join(keyErrs...), m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute),
@@ -594,7 +594,7 @@ func TestPing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
 		start := time.Now()
-		up, err := m.Ping(ctx, []string{"m1", "m2"})
+		up, err := pingAndWait(ctx, m, []string{"m1", "m2"})
 		if err != nil || time.Since(start) != 0 {
 			t.Errorf("Ping = %v after %s, want nil at once", err, time.Since(start))
 		}
@@ -603,21 +603,21 @@ func TestPing(t *testing.T) {
 
 		a.connected = []string{"m1"}
 		b.connected = []string{"m2"}
-		up, err = m.Ping(ctx, []string{"m1", "m2"})
+		up, err = pingAndWait(ctx, m, []string{"m1", "m2"})
 		if err != nil || time.Since(start) != pingFallbackDelay {
 			t.Errorf("Ping = %v after %s, want nil after pingFallbackDelay", err, time.Since(start))
 		}
 		assertStrings(t, "through both", up, "m1", "m2")
 
 		a.setError(ErrUnreachable)
-		up, err = m.Ping(ctx, []string{"m2", "m3"})
+		up, err = pingAndWait(ctx, m, []string{"m2", "m3"})
 		if err != nil || time.Since(start) != 15*time.Second {
 			t.Errorf("Ping = %v after %s, want nil after 15s", err, time.Since(start))
 		}
 		assertStrings(t, "m3 is down", up, "m2")
 
 		b.setError(ErrUnreachable)
-		if _, err = m.Ping(t.Context(), []string{"m2"}); !errors.Is(err, ErrUnreachable) {
+		if _, err = pingAndWait(t.Context(), m, []string{"m2"}); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("Ping without a working master = %v, want ErrUnreachable", err)
 		}
 	})
@@ -632,7 +632,7 @@ func TestPingSplitsLongLists(t *testing.T) {
 		}
 		a.connected = a.keys[1:]
 		m := newStubMasters(Limits{}, a, &stubMaster{name: "b"})
-		if up, err := m.Ping(timeoutContext(t, 15*time.Second), a.keys); err != nil || len(up) != 999 {
+		if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, a.keys); err != nil || len(up) != 999 {
 			t.Errorf("%d machines are up, err = %v, want 999", len(up), err)
 		}
 		fiveLists := slices.Repeat([]string{"ping list of 200"}, 5)
@@ -665,7 +665,7 @@ func TestLargePingIsRepeatedAtHalfTime(t *testing.T) {
 			m := newStubMasters(Limits{},
 				&stubMaster{name: "a", keys: machines}, &stubMaster{name: "b", keys: machines, connected: machines})
 			start := time.Now()
-			up, err := m.Ping(timeoutContext(t, timeout), machines)
+			up, err := pingAndWait(timeoutContext(t, timeout), m, machines)
 			if err != nil || len(up) != len(machines) || time.Since(start) != timeout/2 {
 				t.Errorf("Ping = %v, %v after %s, want all after %s", up, err, time.Since(start), timeout/2)
 			}
@@ -673,7 +673,7 @@ func TestLargePingIsRepeatedAtHalfTime(t *testing.T) {
 			m = newStubMasters(Limits{}, &stubMaster{name: "a", keys: machines, err: ErrUnreachable},
 				&stubMaster{name: "b", keys: machines, connected: machines})
 			start = time.Now()
-			if up, _ := m.Ping(timeoutContext(t, timeout), machines); time.Since(start) != pingFallbackDelay {
+			if up, _ := pingAndWait(timeoutContext(t, timeout), m, machines); time.Since(start) != pingFallbackDelay {
 				t.Errorf("with a failed master, Ping = %v after %s, want no further delay", up, time.Since(start))
 			}
 		})

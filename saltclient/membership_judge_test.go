@@ -369,7 +369,7 @@ func (s *simulatedSite) run() (siteRun, error) {
 		time.Sleep(5 * time.Second)
 	}
 	if len(silent) > 0 {
-		s.Ping(ctx, silent)
+		s.Ping(ctx, silent, func(string) {})
 	}
 	return run, err
 }

@@ -65,6 +65,18 @@ func (s *site) replaceLeader() {
 	})
 }
 
+// judge returns the machines that confirm their match, sorted by name.
+func (s *site) judge(job *model.Job, machines []string) (confirmed []string, err error) {
+	var mu sync.Mutex
+	err = s.Judge(s.t.Context(), job, machines, func(machine string) {
+		mu.Lock()
+		defer mu.Unlock()
+		confirmed = append(confirmed, machine)
+	})
+	slices.Sort(confirmed)
+	return slices.Compact(confirmed), err
+}
+
 func compoundJob(targets string) *model.Job {
 	return &model.Job{
 		TargetType: "compound", Targets: []string{targets}, Command: "true", WrapperPath: "/w", UseWrapper: true,
@@ -170,7 +182,7 @@ func TestConfirmationSucceedsOnceMinionHasAnswered(t *testing.T) {
 			master.(*salttest.FakeMaster).InjectFault(salttest.Fault{Ops: []string{"ping"}, Hang: true})
 		}
 
-		got, err := s.Judge(t.Context(), compoundJob("G@role:db"), []string{"db1", "web"})
+		got, err := s.judge(compoundJob("G@role:db"), []string{"db1", "web"})
 
 		if err != nil || !slices.Equal(got, []string{"db1"}) {
 			t.Errorf("Judge = %v, %v, want db1", got, err)
@@ -185,7 +197,7 @@ func TestConfirmationFailsOnlyIfNoMasterWorks(t *testing.T) {
 		for i, master := range s.masters {
 			master.(*salttest.FakeMaster).InjectFault(salttest.Fault{Hang: true})
 
-			_, err := s.Judge(t.Context(), compoundJob("G@role:db"), []string{"db1"})
+			_, err := s.judge(compoundJob("G@role:db"), []string{"db1"})
 
 			if isLast := i == len(s.masters)-1; (err != nil) != isLast {
 				t.Errorf("with %d hanging masters, Judge = %v", i+1, err)
@@ -205,12 +217,12 @@ func TestConfirmationFailsAtOnceIfMastersAreKnownToBeDead(t *testing.T) {
 			fake.InjectFault(salttest.Fault{Ops: []string{"publish", "health"}, Hang: true})
 		}
 		job := compoundJob("G@role:db")
-		if _, err := s.Judge(t.Context(), job, []string{"db1"}); err == nil {
+		if _, err := s.judge(job, []string{"db1"}); err == nil {
 			t.Fatal("the first question has succeeded")
 		}
 		start := time.Now()
 
-		_, err := s.Judge(t.Context(), job, []string{"db1"})
+		_, err := s.judge(job, []string{"db1"})
 
 		if took := time.Since(start); err == nil || took > 5*time.Second {
 			t.Errorf("Judge = %v after %s, want an error within 5 s", err, took)
@@ -227,7 +239,7 @@ func TestPillarFromAnyMasterConfirms(t *testing.T) {
 				m.Refresh(master, salttest.Data{Pillar: map[string]string{"role": "db"}})
 			})
 
-			if got, err := s.Judge(t.Context(), compoundJob("I@role:db"), []string{"web"}); len(got) != 1 {
+			if got, err := s.judge(compoundJob("I@role:db"), []string{"web"}); len(got) != 1 {
 				t.Errorf("with the role from %s, Judge = %v, %v, want web", master, got, err)
 			}
 		})
@@ -327,7 +339,7 @@ func TestBrokenPillarConfirmsNoMatchThatDependsOnIt(t *testing.T) {
 			s := newSite(t)
 			s.UpdateMinion("db2", breakPillar)
 
-			got, err := s.Judge(t.Context(), compoundJob(targets), []string{"db1", "db2"})
+			got, err := s.judge(compoundJob(targets), []string{"db1", "db2"})
 
 			if err != nil || !slices.Contains(got, "db1") || slices.Contains(got, "db2") != wantConfirmed {
 				t.Errorf("%s is confirmed by %q (%v)", targets, got, err)
@@ -540,7 +552,7 @@ func TestRefusalIsInDoubtIfOwnMasterLacksData(t *testing.T) {
 		s.Publish(s.t.Context(), &model.Launch{ID: id, Machines: []string{"db2"}}, compoundJob("*"), time.Minute)
 		s.WrapperConnected(id, "db2")
 	}
-	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}) }
+	ping := func(s *site) { s.Ping(s.t.Context(), []string{"db2"}, func(string) {}) }
 	resolveBatches := func(s *site) { s.Resolve(s.t.Context(), *compoundJob("G@role:db"), nil, true) }
 	doNothing := func(*site) {}
 	const up, off = false, true
@@ -668,10 +680,6 @@ func TestMasterWithoutKeysCountsAsDownForOneDay(t *testing.T) {
 }
 
 func TestMachineWhoseKeyIsDeletedBeforeItsTurnHasLeft(t *testing.T) {
-	type departedError interface {
-		error
-		Departed() map[string]string
-	}
 	tests := []struct {
 		name, targets string
 		isPending     bool
@@ -692,8 +700,8 @@ func TestMachineWhoseKeyIsDeletedBeforeItsTurnHasLeft(t *testing.T) {
 
 			for _, err := range []error{publishErr, executeErr} {
 				var got []string
-				if departed, ok := errors.AsType[departedError](err); ok {
-					got = slices.Sorted(maps.Keys(departed.Departed()))
+				if departed, ok := errors.AsType[targeting.UnknownMachinesError](err); ok {
+					got = slices.Sorted(maps.Keys(departed.Departed))
 				}
 				if !slices.Equal(got, test.want) {
 					t.Errorf("departed = %q (%v), want %q", got, err, test.want)

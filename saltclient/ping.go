@@ -35,15 +35,13 @@ const (
 // needAllMachines is the value of a job's NumberOfTargets if the job runs on all matching machines.
 const needAllMachines = 0
 
-// Ping pings machines, and returns those that reply. It returns when all machines have replied, or at ctx's deadline.
-// An error means that no master completed the ping.
-func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
-	return m.pingAndRecordMissedReplies(ctx, machines, pingOptions{})
-}
-
-// PingEach is like Ping, but calls answered for each machine as it replies. It implements scheduler.StreamingPinger.
-func (m *Masters) PingEach(ctx context.Context, machines []string, answered func(machine string)) error {
-	_, err := m.pingAndRecordMissedReplies(ctx, machines, pingOptions{onReply: answered})
+// Ping pings machines, and calls answered for each one as it replies. It returns when all machines have replied, or at
+// ctx's deadline. An error means that no master completed the ping.
+func (m *Masters) Ping(ctx context.Context, machines []string, answered func(machine string)) error {
+	up, err := m.ping(ctx, machines, pingOptions{onReply: answered})
+	if err == nil {
+		m.history.recordMissedPings(machines, up)
+	}
 	return err
 }
 
@@ -73,17 +71,6 @@ func (m *Masters) pingTimeout() time.Duration {
 		return pingTimeout
 	}
 	return max(pingTimeout, m.opts.PingTimeout())
-}
-
-// pingAndRecordMissedReplies pings machines and records in the launch history which of them did not reply.
-func (m *Masters) pingAndRecordMissedReplies(
-	ctx context.Context, machines []string, opts pingOptions,
-) ([]string, error) {
-	up, err := m.ping(ctx, machines, opts)
-	if err == nil {
-		m.history.recordMissedPings(machines, up)
-	}
-	return up, err
 }
 
 // findUpMachines pings the given machines, and returns the set of those that are considered up.

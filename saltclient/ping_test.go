@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -19,7 +20,7 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, down := range all[1:] {
 			wg.Go(func() {
-				if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{down}); err != nil || len(up) > 0 {
+				if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{down}); err != nil || len(up) > 0 {
 					t.Errorf("Ping(%s) = %v, %v, want it down", down, up, err)
 				}
 			})
@@ -29,7 +30,7 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil {
 			t.Error(err)
 		}
-		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err != nil || len(up) != 1 {
+		if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{"m1"}); err != nil || len(up) != 1 {
 			t.Errorf("Ping(m1) = %v, %v, want it up", up, err)
 		}
 		if elapsed := time.Since(start); elapsed > time.Second {
@@ -43,7 +44,7 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 func TestPingFailsIfMasterHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{}, &stubMaster{name: "a", keys: []string{"m1"}, hangs: true})
-		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err == nil {
+		if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{"m1"}); err == nil {
 			t.Errorf("Ping = %v, nil, want an error when the master hangs", up)
 		}
 	})
@@ -58,7 +59,7 @@ func TestPingFailsIfRemoteNodeHangs(t *testing.T) {
 				return nil, ctx.Err()
 			}}}
 		}
-		if up, err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1"}); err == nil {
+		if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{"m1"}); err == nil {
 			t.Errorf("Ping = %v, nil, want an error when the remote node hangs", up)
 		}
 	})
@@ -90,4 +91,16 @@ func TestAPIPingLeavesRunnersFree(t *testing.T) {
 			t.Errorf("Resolve during pings = %v, %v, want one minion", got, err)
 		}
 	})
+}
+
+// pingAndWait returns the machines that reply to [Masters.Ping], sorted by name.
+func pingAndWait(ctx context.Context, m *Masters, machines []string) (up []string, err error) {
+	var mu sync.Mutex
+	err = m.Ping(ctx, machines, func(machine string) {
+		mu.Lock()
+		defer mu.Unlock()
+		up = append(up, machine)
+	})
+	slices.Sort(up)
+	return up, err
 }

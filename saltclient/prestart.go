@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // Starting a wrapper through Salt takes time. A standby wrapper avoids that delay: it is started before a job is due,
@@ -104,20 +104,9 @@ func (m *Masters) Judged(job *model.Job) bool {
 	return jobTargetExpression(job).dependsOnMinionData()
 }
 
-// Judge returns those of the machines that match the job's target by their own Salt grains or pillar. It implements
-// scheduler.Prestarter.
-func (m *Masters) Judge(ctx context.Context, job *model.Job, machines []string) (confirmed []string, err error) {
-	var mu sync.Mutex
-	err = m.JudgeEach(ctx, job, machines, func(machine string) {
-		mu.Lock()
-		defer mu.Unlock()
-		confirmed = append(confirmed, machine)
-	})
-	return machinesAmong(machines, confirmed), err
-}
-
-// JudgeEach is like Judge, but calls onConfirmed for each machine as it replies.
-func (m *Masters) JudgeEach(
+// Judge calls onConfirmed for each of the machines that replies that its own Salt grains or pillar match the job's
+// target. It implements scheduler.Prestarter.
+func (m *Masters) Judge(
 	ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string),
 ) error {
 	e := jobTargetExpression(job)
@@ -196,7 +185,7 @@ func (m *Masters) Summon(ctx context.Context, job *model.Job, machines []string,
 	err = m.publishToAllMachines(ctx, p, &model.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.
-	if _, ok := errors.AsType[unknownMinionsError](err); ok {
+	if _, ok := errors.AsType[targeting.UnknownMachinesError](err); ok {
 		return nil
 	}
 	return err

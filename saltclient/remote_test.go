@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -242,7 +243,7 @@ func TestRemotePingReportsRepliesEarly(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
 		start, repliedAfter := time.Now(), map[string]time.Duration{}
-		err := m.PingEach(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
+		err := m.Ping(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
 			func(machine string) { repliedAfter[machine] = time.Since(start) })
 		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 ||
 			repliedAfter["m1"] != remotePingPollInterval || elapsed < 14*time.Second {
@@ -272,9 +273,9 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 		_, b, m := newTwoStubMasters()
 		job := &model.Job{TargetType: "list", Targets: []string{"m1", "ghost"}}
 		publish := func(id model.LaunchID) map[string]string {
-			unknown, _ := errors.AsType[unknownMinionsError](
+			unknown, _ := errors.AsType[targeting.UnknownMachinesError](
 				m.Publish(t.Context(), &model.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
-			return unknown.Unknown()
+			return unknown.Unreachable
 		}
 		if unknown := publish(7); len(unknown) != 1 ||
 			unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
@@ -479,7 +480,7 @@ func TestPingFailsIfLinkBreaksAfterFirstReply(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{remote} }
 
-		if up, err := m.Ping(timeoutContext(t, pingTimeout), []string{"m1", "m2"}); err == nil || len(up) != 1 {
+		if up, err := pingAndWait(timeoutContext(t, pingTimeout), m, []string{"m1", "m2"}); err == nil || len(up) != 1 {
 			t.Errorf("Ping = %v, %v, want m1 and an error", up, err)
 		}
 	})

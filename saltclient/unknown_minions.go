@@ -2,40 +2,24 @@ package saltclient
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/text/plain"
 )
 
 // A publish can succeed although some machines will never start a wrapper: no master has accepted their keys, or their
 // minions were renamed. This file detects both cases, so that the run need not wait for those machines.
 
-// unknownMinionsError lists machines that will never start a wrapper, although the publish succeeded. It maps each
-// machine to the reason. It implements scheduler.UnknownMachinesError.
-type unknownMinionsError struct {
-	unknown  map[string]string // still part of the job
-	departed map[string]string
-}
-
-func (e unknownMinionsError) Error() string {
-	return fmt.Sprintf("%d machines can't be reached", len(e.unknown)+len(e.departed))
-}
-
-// Unknown returns the reason why each machine can't be reached.
-func (e unknownMinionsError) Unknown() map[string]string { return e.unknown }
-
-// Departed returns the reason why each of the other machines has left the job.
-func (e unknownMinionsError) Departed() map[string]string { return e.departed }
-
 // renameDetectionWindow is how far back to look for signs that a minion was renamed. The signs are a missed ping under
 // the old name, and a wrapper connection with the same key under a new name.
 const renameDetectionWindow = 10 * time.Minute
 
-// checkRenamedMinions returns an unknownMinionsError if any of the machines seem to have been renamed. A machine seems
-// renamed if it recently missed a ping, and a wrapper with the same key recently connected under another name.
+// checkRenamedMinions returns a [targeting.UnknownMachinesError] if any of the machines seem to have been renamed. A
+// machine seems renamed if it recently missed a ping, and a wrapper with the same key recently connected under another
+// name.
 func (m *Masters) checkRenamedMinions(machines []string) error {
 	since := time.Now().Add(-renameDetectionWindow)
 	renamed := make(map[string]string)
@@ -53,11 +37,11 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	if len(renamed) == 0 {
 		return nil
 	}
-	return unknownMinionsError{unknown: renamed}
+	return targeting.UnknownMachinesError{Unreachable: renamed}
 }
 
-// checkKeysAccepted returns an unknownMinionsError that lists the machines whose keys no master has accepted. It
-// returns nil if there are no such machines, or if any master fails to answer.
+// checkKeysAccepted returns a [targeting.UnknownMachinesError] that lists the machines whose keys no master has
+// accepted. It returns nil if there are no such machines, or if any master fails to answer.
 func (m *Masters) checkKeysAccepted(ctx context.Context, target TargetExpression, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, TargetExpression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
@@ -76,7 +60,7 @@ func (m *Masters) checkKeysAccepted(ctx context.Context, target TargetExpression
 	}
 	departed := m.findDeparted(ctx, target, slices.Collect(maps.Keys(unknown)))
 	maps.DeleteFunc(unknown, func(id, _ string) bool { return departed[id] != "" })
-	return unknownMinionsError{unknown: unknown, departed: departed}
+	return targeting.UnknownMachinesError{Unreachable: unknown, Departed: departed}
 }
 
 // findDeparted returns an explanation for each of the machines that has left a job, because its key is gone.

@@ -92,7 +92,7 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 	var up []string
 	for part := range slices.Chunk(machines, maxCatchUpPings) {
 		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
-		answered, err := launcher.Ping(pingCtx, part)
+		answered, err := PingAndWait(pingCtx, launcher, part)
 		cancel()
 		if err != nil { // the next round tries again
 			l.log.Debug("ping awaited machines", "machines", len(part), "err", err)

@@ -5,26 +5,17 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
-
-// departedMachinesError is returned by a launcher if machines have left their job since its run began.
-type departedMachinesError interface {
-	error
-	// Departed maps each of them to an explanation.
-	Departed() map[string]string
-}
 
 // findDepartedMachines returns the failed machines that a job no longer matches, for a run on named machines. matched
 // holds those named machines that it does match.
 func (r *runController) findDepartedMachines(
 	ctx context.Context, run *model.Run, job *model.Job, matched []model.ResolvedMachine,
 ) []string {
-	recorder, ok := r.leader.state.(targeting.DepartureRecorder)
-	if !ok || len(run.Machines) == 0 {
+	if len(run.Machines) == 0 {
 		return nil
 	}
-	failed := withoutMatched(recorder.FailedMachines(run), matched)
+	failed := withoutMatched(r.leader.state.FailedMachines(run), matched)
 	if len(failed) == 0 {
 		return nil
 	}

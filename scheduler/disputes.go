@@ -26,6 +26,27 @@ const (
 	maxDeclinePollInterval = 4 * time.Second
 )
 
+// DisputeSettler is the part of a [Launcher] that decides when the copies of a machine's data disagree about a
+// job's targets. Its contexts must last as long as the leader's term, because other callers share the work.
+type DisputeSettler interface {
+	// TargetsMinionData reports whether the job's targets depend on such data. The other methods require that.
+	TargetsMinionData(job *model.Job) bool
+	// FindSuspects returns those of the machines that must not start the job before Settle allows it. It knows only
+	// what earlier matches have shown, and doesn't block.
+	FindSuspects(job *model.Job, machines []string) []string
+	// Settle calls report for each machine as soon as it has a ruling, possibly from several goroutines at once. It
+	// returns when all machines have one, or when ctx is done.
+	Settle(
+		ctx context.Context, job *model.Job, machines []string, cause targeting.Suspicion,
+		report func(string, targeting.Ruling),
+	)
+	// SearchForHolders reports whether it has found suspects that no match has shown. The next match includes them.
+	// It returns at once while all masters work, and otherwise may take seconds.
+	SearchForHolders(ctx context.Context, job *model.Job) (hasFound bool)
+	// SettleAhead prepares the rulings that the job's next run will need.
+	SettleAhead(ctx context.Context, job *model.Job)
+}
+
 // suspectGroup is a part of a launch that awaits its rulings.
 type suspectGroup struct {
 	publisher *launchPublisher
@@ -34,17 +55,17 @@ type suspectGroup struct {
 }
 
 // disputeSettlerFor returns nil if the job can have no disputes.
-func (l *leaderTermState) disputeSettlerFor(job *model.Job) targeting.DisputeSettler {
-	settler, ok := abilityOf[targeting.DisputeSettler](l.launcherFor(l.state.View().Settings()))
-	if !ok || !settler.TargetsMinionData(job) {
+func (l *leaderTermState) disputeSettlerFor(job *model.Job) DisputeSettler {
+	launcher := l.launcherFor(l.state.View().Settings())
+	if launcher == nil || !launcher.TargetsMinionData(job) {
 		return nil
 	}
-	return settler
+	return launcher
 }
 
 // settleAhead finds the suspects of a task's jobs, and gets their rulings before the jobs are due.
 func (p *targetPrefetcher) settleAhead(
-	ctx context.Context, settler targeting.DisputeSettler, task targetPrefetchTask, job *model.Job,
+	ctx context.Context, settler DisputeSettler, task targetPrefetchTask, job *model.Job,
 ) {
 	if settler.SearchForHolders(ctx, job) {
 		task.queuedAt = time.Now()

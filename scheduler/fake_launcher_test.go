@@ -16,6 +16,8 @@ import (
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
+	BasicLauncher
+
 	members map[string][]string // by job, guarded by mu; they match in addition to machines
 
 	isDemoted     atomic.Bool  // machine b has lost its matching grains
@@ -39,7 +41,7 @@ type fakeLauncher struct {
 	refusals map[string]string // each machine's reason for not starting a wrapper
 }
 
-// Refused implements LaunchErrorSource.
+// Refused implements Launcher.
 func (f *fakeLauncher) Refused(
 	_ context.Context, id model.LaunchID, machines []string,
 ) (refusals []model.WrapperlessResult) {
@@ -57,6 +59,8 @@ func (f *fakeLauncher) Refused(
 	}
 	return refusals
 }
+
+func (*fakeLauncher) CanExecute() bool { return true }
 
 // Execute fails if publishFault is set. A fault that starts with "unreached" means that the machines were certainly not
 // reached. With any other fault, the outcome is unknown.
@@ -181,16 +185,10 @@ func (f *fakeLauncher) Publish(
 		f.onPublish(launch)
 	}
 	if i := slices.Index(launch.Machines, "stranger"); i >= 0 {
-		return unknownMachinesError{"stranger": "nobody knows it"}
+		return targeting.UnknownMachinesError{Unreachable: map[string]string{"stranger": "nobody knows it"}}
 	}
 	return nil
 }
-
-// unknownMachinesError implements UnknownMachinesError.
-type unknownMachinesError map[string]string
-
-func (e unknownMachinesError) Error() string              { return "strangers" }
-func (e unknownMachinesError) Unknown() map[string]string { return e }
 
 func (f *fakeLauncher) Certain() bool {
 	f.mu.Lock()
@@ -198,12 +196,7 @@ func (f *fakeLauncher) Certain() bool {
 	return !f.uncertain
 }
 
-func (f *fakeLauncher) Ping(ctx context.Context, machines []string) (up []string, err error) {
-	err = f.PingEach(ctx, machines, func(name string) { up = append(up, name) })
-	return up, err
-}
-
-func (f *fakeLauncher) PingEach(ctx context.Context, machines []string, answered func(string)) error {
+func (f *fakeLauncher) Ping(ctx context.Context, machines []string, answered func(string)) error {
 	f.model.logf("ping %s", strings.Join(slices.Sorted(slices.Values(machines)), " "))
 	if err := f.injectFault(ctx, &f.pingFault); err != nil && !errors.Is(err, errHung) {
 		return err

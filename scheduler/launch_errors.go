@@ -21,8 +21,8 @@ func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets f
 
 func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch map[model.LaunchID][]string) {
 	settings := l.state.View().Settings()
-	source, ok := abilityOf[LaunchErrorSource](l.launcherFor(settings))
-	if !ok {
+	launcher := l.launcherFor(settings)
+	if launcher == nil {
 		return
 	}
 
@@ -31,7 +31,7 @@ func (l *leaderTermState) fetchRefusals(ctx context.Context, machinesByLaunch ma
 	var wg sync.WaitGroup
 	for launch, machines := range machinesByLaunch {
 		wg.Go(func() {
-			refusals := source.Refused(ctx, launch, machines) // one for each machine that started no wrapper
+			refusals := launcher.Refused(ctx, launch, machines) // one for each machine that started no wrapper
 			l.silence.recordLaunchRefusals(launch, refusals, l.clock.now())
 		})
 	}

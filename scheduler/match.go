@@ -153,11 +153,7 @@ func recentRunWithSameJobSpec(view View, run *model.Run) *model.Run {
 // recentRunOnAllMachines returns the job's newest finished run before run that was not limited to named machines. It
 // returns nil if there is no such run within maxFallbackAge.
 func recentRunOnAllMachines(view View, run *model.Run) (found *model.Run) {
-	lister, ok := view.(RunLister)
-	if !ok {
-		return nil
-	}
-	lister.RunsOfJob(run.Job, run.Num, func(earlier *model.Run) bool {
+	view.RunsOfJob(run.Job, run.Num, func(earlier *model.Run) bool {
 		if isTooOldForFallback(earlier, run) {
 			return false
 		}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -26,14 +25,7 @@ func (r *roleLauncher) Resolve(
 	return r.fakeLauncher.Resolve(ctx, job, subset, needUp)
 }
 
-func (*roleLauncher) TargetsMinionData(*model.Job) bool                 { return true }
-func (*roleLauncher) FindSuspects(*model.Job, []string) []string        { return nil }
-func (*roleLauncher) SearchForHolders(context.Context, *model.Job) bool { return false }
-func (*roleLauncher) SettleAhead(context.Context, *model.Job)           {}
-func (*roleLauncher) Settle(
-	context.Context, *model.Job, []string, targeting.Suspicion, func(string, targeting.Ruling),
-) {
-}
+func (*roleLauncher) TargetsMinionData(*model.Job) bool { return true }
 
 // Salt is fast while the jobs are prepared, and slow when they are due.
 func TestMatchAtStartDelaysNoJobByHalfASecond(t *testing.T) {

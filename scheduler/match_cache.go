@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 )
 
 // The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
@@ -80,8 +79,8 @@ func (e *targetMatchCacheEntry) storeMatch(task *targetPrefetchTask, list cached
 
 func (p *targetPrefetcher) keyOf(settings *model.Settings, job *model.Job) prefetchKey {
 	key := prefetchKey{expression: targetExpressionCacheKey(job), picksMachines: job.NumberOfTargets > 0}
-	if reader, ok := abilityOf[targeting.MemberReader](p.leader.launcherFor(settings)); ok {
-		key.members = reader.Members(job).Key()
+	if launcher := p.leader.launcherFor(settings); launcher != nil {
+		key.members = launcher.Members(job).Key()
 	}
 	return key
 }

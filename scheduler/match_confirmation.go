@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -47,9 +46,8 @@ type matchQuestion struct {
 
 // expandedTargets returns a text that changes when a nodegroup in the job's targets is redefined.
 func (p *targetPrefetcher) expandedTargets(job *model.Job) string {
-	launcher := p.leader.launcherFor(p.leader.state.View().Settings())
-	if expander, ok := abilityOf[targeting.TargetExpander](launcher); ok {
-		return expander.ExpandedTargets(job)
+	if launcher := p.leader.launcherFor(p.leader.state.View().Settings()); launcher != nil {
+		return launcher.ExpandedTargets(job)
 	}
 	return ""
 }
@@ -176,7 +174,9 @@ func (p *targetPrefetcher) askMachinesLocked(
 	}
 
 	p.mu.Unlock()
-	err := askEachMachine(ctx, prestarter, job, machines, onConfirmed)
+	askCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
+	err := prestarter.Judge(askCtx, job, machines, onConfirmed)
+	cancel()
 	p.mu.Lock()
 	if err != nil {
 		clear(entry.asked)
@@ -189,21 +189,6 @@ func (p *targetPrefetcher) askMachinesLocked(
 		}
 	}
 	return nil
-}
-
-func askEachMachine(
-	ctx context.Context, prestarter Prestarter, job *model.Job, machines []string, onConfirmed func(string),
-) error {
-	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-	defer cancel()
-	if streamer, ok := abilityOf[targeting.StreamingJudge](prestarter); ok {
-		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
-	}
-	confirmed, err := prestarter.Judge(ctx, job, machines)
-	for _, machine := range confirmed {
-		onConfirmed(machine)
-	}
-	return err
 }
 
 // requestConfirmations has those machines of a part asked whose standby wrappers lack only a confirmation, as under a

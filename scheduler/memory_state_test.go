@@ -103,6 +103,15 @@ func (s memoryState) ApplyConfig(_ context.Context, c PendingConfig, now time.Ti
 	})
 }
 
+// FailedMachines returns none, because the model keeps no open failures.
+func (memoryState) FailedMachines(*model.Run) []string { return nil }
+
+func (s memoryState) SetTargetsAfterDepartures(
+	ctx context.Context, num uint64, machines []model.ResolvedMachine, _ []string,
+) error {
+	return s.SetTargets(ctx, num, machines)
+}
+
 func (s memoryState) SetTargets(_ context.Context, num uint64, machines []model.ResolvedMachine) error {
 	return s.model.apply(s.term, "targets", func() ([]uint64, bool) {
 		run := s.model.runs[num]

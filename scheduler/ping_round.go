@@ -14,26 +14,14 @@ import (
 // no wrapper, the leader asks the launcher why. The delay lets the leader ask about many machines at once.
 const pingCollectDelay = 100 * time.Millisecond
 
-// pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response
-// is handled as it arrives, so a machine that is down does not delay decisions about the others.
+// pingResponseTracker tracks the responses to one ping of several machines. Each response is handled as it arrives,
+// so a machine that is down does not delay decisions about the others.
 type pingResponseTracker struct {
 	leader     *leaderTermState
 	responders chan string // machines that responded; buffered to hold all machines
 
 	mu      sync.Mutex      // guards pending
 	pending map[string]bool // machines that have not responded yet
-}
-
-// ping pings the machines, and returns when all have responded or ctx is done.
-func (t *pingResponseTracker) ping(ctx context.Context, launcher Launcher, machines []string) error {
-	if streaming, ok := abilityOf[StreamingPinger](launcher); ok {
-		return streaming.PingEach(ctx, machines, t.recordResponse)
-	}
-	answered, err := launcher.Ping(ctx, machines)
-	for _, machine := range answered {
-		t.recordResponse(machine)
-	}
-	return err
 }
 
 // recordResponse records that a machine has responded to the ping. It ignores repeated responses.

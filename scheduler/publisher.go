@@ -24,8 +24,8 @@ type launchPublisher struct {
 	launch     *model.Launch
 	job        *model.Job
 	batch      *watchedLaunchBatch
-	settler    targeting.DisputeSettler // nil if the job can have no disputes
-	cancel     context.CancelFunc       // nil until start is called
+	settler    DisputeSettler     // nil if the job can have no disputes
+	cancel     context.CancelFunc // nil until start is called
 	running    sync.WaitGroup
 
 	held           *inbox[*model.Launch] // the machines that await Salt
@@ -171,7 +171,7 @@ func needsThrottling(launcher Launcher) bool {
 	if launcher == nil {
 		return false
 	}
-	if batcher, ok := abilityOf[BatchLauncher](launcher); ok && batcher.Gathers() {
+	if launcher.Gathers() {
 		return false // the launcher combines simultaneous launches
 	}
 	// A launcher that guarantees delivery starts the wrappers itself, within milliseconds.
@@ -203,11 +203,9 @@ func (p *launchPublisher) publishOnce(
 		leader.silence.recordLaunchFailures(launch.ID, model.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest // the temporary error of the other machines, or nil
 	}
-	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
-		leader.silence.recordLaunchFailures(launch.ID, model.Unreachable, unknown.Unknown(), leader.clock.now())
-		if departed, ok := unknown.(departedMachinesError); ok {
-			leader.silence.recordLaunchFailures(launch.ID, model.Unmatched, departed.Departed(), leader.clock.now())
-		}
+	if unknown, ok := errors.AsType[targeting.UnknownMachinesError](err); ok {
+		leader.silence.recordLaunchFailures(launch.ID, model.Unreachable, unknown.Unreachable, leader.clock.now())
+		leader.silence.recordLaunchFailures(launch.ID, model.Unmatched, unknown.Departed, leader.clock.now())
 		err = nil // the launch was sent to all other machines
 	}
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {

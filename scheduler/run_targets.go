@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
 )
 
@@ -106,7 +105,7 @@ func (r *runController) commitTargets(
 
 	var err error
 	if len(left) > 0 {
-		err = r.leader.state.(targeting.DepartureRecorder).SetTargetsAfterDepartures(ctx, r.num, machines, left)
+		err = r.leader.state.SetTargetsAfterDepartures(ctx, r.num, machines, left)
 	} else {
 		err = r.leader.state.SetTargets(ctx, r.num, machines)
 	}

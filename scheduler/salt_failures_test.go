@@ -73,12 +73,15 @@ func (f *splitFleet) Publish(ctx context.Context, launch *model.Launch, _ *model
 }
 
 // Judge confirms all machines, until they are demoted.
-func (f *splitFleet) Judge(ctx context.Context, _ *model.Job, machines []string) ([]string, error) {
+func (f *splitFleet) Judge(ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string)) error {
 	if f.isDemoted.Load() {
 		<-ctx.Done()
-		return nil, nil
+		return nil
 	}
-	return machines, nil
+	for _, machine := range machines {
+		onConfirmed(machine)
+	}
+	return nil
 }
 
 func (f *splitFleet) countUnfinishedRuns() (count int) {

@@ -29,7 +29,7 @@ type Options struct {
 	// fast.
 	Launcher func(*model.Settings) Launcher
 	// Waiters gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
-	// is used only if the launcher is a [Prestarter] and the settings allow standby wrappers.
+	// is used only if the settings allow standby wrappers.
 	Waiters StandbyWrappers
 	// ClusterBacklog returns the backlog that the nodes last reported. It must be fast, and may be nil.
 	ClusterBacklog func() backlog.ByJob

@@ -105,7 +105,7 @@ func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	} else {
 		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
 		defer cancel()
-		err = tracker.ping(pingCtx, launcher, machines)
+		err = launcher.Ping(pingCtx, machines, tracker.recordResponse)
 	}
 	clockEnd := l.clock.now()
 	if err != nil && ctx.Err() == nil {

@@ -30,7 +30,7 @@ type StandbyWrappers interface {
 	Renew(ctx context.Context, place string, machines []string)
 }
 
-// Prestarter is implemented by launchers that can start standby wrappers before a job is due.
+// Prestarter is the part of a [Launcher] that starts standby wrappers before a job is due.
 type Prestarter interface {
 	// Place returns the key of the standby wrappers that can run the job, or "" if the job can't use one. A standby
 	// wrapper is a process that waits on a machine for jobs to run.
@@ -45,8 +45,8 @@ type Prestarter interface {
 	// itself.
 	Judged(job *model.Job) bool
 	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
-	// returns the machines that match.
-	Judge(ctx context.Context, job *model.Job, machines []string) (confirmed []string, err error)
+	// calls onConfirmed for each machine that matches, as it replies, so that a silent machine holds up no other.
+	Judge(ctx context.Context, job *model.Job, machines []string, onConfirmed func(machine string)) error
 }
 
 // standbyLauncherFor returns the launcher that can start standby wrappers for the job, and the path of the wrapper
@@ -60,12 +60,12 @@ func (l *leaderTermState) standbyLauncherFor(settings *model.Settings, job *mode
 	if !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
 	}
-	prestarter, ok := abilityOf[Prestarter](l.launcherFor(settings))
-	if !ok {
+	launcher := l.launcherFor(settings)
+	if launcher == nil {
 		return nil, ""
 	}
-	if wrapperPath := prestarter.Place(job); wrapperPath != "" {
-		return prestarter, wrapperPath
+	if wrapperPath := launcher.Place(job); wrapperPath != "" {
+		return launcher, wrapperPath
 	}
 	return nil, ""
 }

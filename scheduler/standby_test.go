@@ -92,16 +92,17 @@ func (f *fakeLauncher) ExpandedTargets(*model.Job) string {
 func (f *fakeLauncher) Judged(job *model.Job) bool { return job.TargetType == "grain" }
 
 // Judge reports that only machine b has matching grains.
-func (f *fakeLauncher) Judge(ctx context.Context, job *model.Job, machines []string) ([]string, error) {
+func (f *fakeLauncher) Judge(ctx context.Context, job *model.Job, machines []string, onConfirmed func(string)) error {
 	if err := f.injectFault(ctx, &f.confirmFault); err != nil {
-		return nil, err
+		return err
 	}
 	f.model.logf("judge %s for %s", strings.Join(machines, " "), job.Name)
 	if f.isDemoted.Load() {
 		<-ctx.Done() // a minion that doesn't match stays silent
-		return nil, nil
+	} else if slices.Contains(machines, "b") {
+		onConfirmed("b")
 	}
-	return slices.DeleteFunc(slices.Clone(machines), func(machine string) bool { return machine != "b" }), nil
+	return nil
 }
 
 func (f *fakeLauncher) Summon(ctx context.Context, job *model.Job, machines []string, _ time.Duration) error {

@@ -24,6 +24,8 @@ type View interface {
 
 	// Run returns the run with the given number. It returns a different pointer whenever the run has changed.
 	Run(num uint64) (*model.Run, bool)
+	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
+	RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool)
 	// Unfinished yields the runs that have not ended.
 	Unfinished(yield func(*model.Run) bool)
 
@@ -75,17 +77,11 @@ type View interface {
 	Keeps(job *model.Job, millis int64) bool
 }
 
-// RunLister is implemented by a [View] that can list a job's runs. If the View doesn't implement it, the scheduler
-// assumes that JobStatus.LastEnd is the job's last finished run.
-type RunLister interface {
-	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
-	RunsOfJob(name string, beforeNum uint64, yield func(*model.Run) bool)
-}
-
 // ReplicatedState lets the scheduler read and change the cluster's state.
 //
-// Every method except View proposes one or more commands to the Raft log. It returns once they are applied, so View
-// then shows the change. If the outcome of a proposal is unknown, the method repeats it until ctx is done.
+// Every method except View and FailedMachines proposes one or more commands to the Raft log. It returns once they are
+// applied, so View then shows the change. If the outcome of a proposal is unknown, the method repeats it until ctx is
+// done.
 //
 // After an error, some commands may already have been applied. The commands are idempotent, so the caller should retry
 // with the same arguments.
@@ -94,6 +90,8 @@ type RunLister interface {
 type ReplicatedState interface {
 	// View returns a snapshot of the current state.
 	View() View
+	// FailedMachines returns the machines whose failures end if the run finds that they have left its job.
+	FailedMachines(run *model.Run) []string
 
 	// Claim proposes claims, which are requests to run or skip a job at a scheduled time. It returns one result for
 	// each claim, in the same order.
@@ -105,6 +103,9 @@ type ReplicatedState interface {
 	// SetTargets records the run's machines, in the given order. If several callers do this for one run, the first list
 	// to be fully committed wins.
 	SetTargets(ctx context.Context, run uint64, machines []model.ResolvedMachine) error
+	// SetTargetsAfterDepartures is like SetTargets, and also records the machines that have left the job. machines may
+	// be empty, but left must not be.
+	SetTargetsAfterDepartures(ctx context.Context, run uint64, machines []model.ResolvedMachine, left []string) error
 	// SetTargetsAndLaunch records the run's machines like SetTargets. If possible, it also commits the launch of the
 	// first batch and returns that launch. Otherwise it returns nil.
 	SetTargetsAndLaunch(

@@ -252,7 +252,7 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 	slices.Sort(machines)
 	pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
-	answered, err := launcher.Ping(pingCtx, slices.Compact(machines))
+	answered, err := PingAndWait(pingCtx, launcher, slices.Compact(machines))
 	cancel()
 	if err != nil {
 		return // a later round probes again

@@ -20,9 +20,12 @@ import (
 //
 // Salt's word for sending a command is "publish". A target is one machine's part in a run.
 
-// DirectLauncher is implemented by launchers that can run a job's command on a machine directly, without starting a
-// wrapper process. All methods return when their context is done.
+// DirectLauncher is the part of a [Launcher] that runs a job's command on a machine directly, without a wrapper.
 type DirectLauncher interface {
+	// CanExecute reports whether the launcher supports this. If it doesn't, every job gets a wrapper.
+	CanExecute() bool
+	// Locate finds out how to reach each machine now, if there are several ways.
+	Locate(ctx context.Context, machines []string)
 	// Execute runs the job's command at most once on each of the launch's machines, and starts nothing after the
 	// deadline. It returns the machines that certainly did not receive the command. The caller may retry those machines
 	// with the same launch ID.
@@ -83,8 +86,8 @@ const maxLocationAge = 10 * time.Second
 // committed, because a leader that died in between would leave the machines lost.
 func (r *runController) locateNextBatch(ctx context.Context, run *model.Run, job *model.Job) {
 	view := r.leader.state.View()
-	locator, ok := abilityOf[targeting.MachineLocator](r.leader.launcherFor(view.Settings()))
-	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
+	launcher := r.leader.launcherFor(view.Settings())
+	if launcher == nil || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
 		return
 	}
 	var machines []string
@@ -96,7 +99,7 @@ func (r *runController) locateNextBatch(ctx context.Context, run *model.Run, job
 		}
 		return len(machines) < size
 	})
-	locator.Locate(ctx, machines)
+	launcher.Locate(ctx, machines)
 	r.locatedAt = time.Now()
 }
 
@@ -215,7 +218,10 @@ func (l *leaderTermState) wrapperlessLauncherFor(job *model.Job) DirectLauncher 
 	if job.UseWrapper {
 		return nil
 	}
-	launcher, _ := abilityOf[DirectLauncher](l.launcherFor(l.state.View().Settings()))
+	launcher := l.launcherFor(l.state.View().Settings())
+	if launcher == nil || !launcher.CanExecute() {
+		return nil
+	}
 	return launcher
 }
 

@@ -30,8 +30,8 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		isLast := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
 		err := w.executeOnce(ctx, lastProposedAt, isLast)
 		w.markKilledTargetsNotStarted(ctx)
-		if departed, ok := errors.AsType[departedMachinesError](err); ok {
-			w.markTargetsUnmatched(ctx, departed.Departed())
+		if unknown, ok := errors.AsType[targeting.UnknownMachinesError](err); ok {
+			w.markTargetsUnmatched(ctx, unknown.Departed)
 		}
 		remaining := w.launchForUnreachedTargets()
 		if ctx.Err() != nil || len(remaining.Targets) == 0 {
@@ -48,9 +48,8 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		sleep.For(ctx, retryDelay(attempt, w.launch.Run))
 		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
-		launcher := w.leader.launcherFor(w.leader.state.View().Settings())
-		if locator, ok := abilityOf[targeting.MachineLocator](launcher); ok {
-			locator.Locate(ctx, remaining.Machines)
+		if launcher := w.leader.launcherFor(w.leader.state.View().Settings()); launcher != nil {
+			launcher.Locate(ctx, remaining.Machines)
 			w.recordMachinesAlive(remaining.Machines)
 		}
 		if isLate, reason := w.leader.isTooLateToStart(w.leader.state.View(), w.launch.Run); isLate {

@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // diagnoseOnLeader asks the leader to check the machines, because only the leader sends commands through all Salt
@@ -155,7 +156,7 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	return d.Salt.Client.Ping(ctx, machines)
+	return scheduler.PingAndWait(ctx, d.Salt.Client, machines)
 }
 
 // requestSelfChecks asks the wrapper on each machine to check itself. It returns the path of the wrapper binary that

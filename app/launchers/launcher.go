@@ -6,7 +6,6 @@ import (
 	"github.com/syscollective/saltpeter/app/launchers/local"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
-	"github.com/syscollective/saltpeter/internal/model/targeting"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -82,21 +81,6 @@ func LocalStateDir(n *config.Node) string {
 // saltLauncher starts wrappers through the Salt masters. It adds one check to saltclient.Masters: it rejects jobs with
 // the unsupported setting "start: direct".
 type saltLauncher struct{ *saltclient.Masters }
-
-// The scheduler uses these optional interfaces if a launcher has them.
-var (
-	_ targeting.DisputeSettler    = saltLauncher{}
-	_ targeting.TargetExpander    = saltLauncher{}
-	_ targeting.MachineLocator    = saltLauncher{}
-	_ targeting.MemberReader      = saltLauncher{}
-	_ targeting.StreamingJudge    = saltLauncher{}
-	_ scheduler.DirectLauncher    = saltLauncher{}
-	_ scheduler.BatchLauncher     = saltLauncher{}
-	_ scheduler.StreamingPinger   = saltLauncher{}
-	_ scheduler.LaunchErrorSource = saltLauncher{}
-	_ scheduler.Prestarter        = saltLauncher{}
-	_ scheduler.Prestarter        = (*local.Launcher)(nil)
-)
 
 var errDirectStartUnsupported = model.Errorf(model.CodeInvalid,
 	"start: direct is not supported by this version: leave it out (sp_wrapper starts the command), "+

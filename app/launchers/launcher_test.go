@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/model"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // Job definitions that were activated earlier may still require the wrapper of the Python Saltpeter.
@@ -26,8 +27,8 @@ func TestLocalLauncherIsCachedPerSettings(t *testing.T) {
 	}
 	for _, machine := range []string{"b", "a"} {
 		settings := &model.Settings{Launcher: model.LauncherLocal, LocalMinions: []string{machine}}
-		if up, err := c.Launcher(settings).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 ||
-			up[0] != machine {
+		up, err := scheduler.PingAndWait(t.Context(), c.Launcher(settings), []string{"a", "b"})
+		if err != nil || len(up) != 1 || up[0] != machine {
 			t.Errorf("Ping = %v, %v, want only %s", up, err, machine)
 		}
 	}

@@ -107,7 +107,7 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	up, err := launcher.Ping(ctx, machines)
+	up, err := scheduler.PingAndWait(ctx, launcher, machines)
 	slices.Sort(up)
 	return up, err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/salt/match"
 	"github.com/syscollective/saltpeter/internal/sys/fileutil"
 	"github.com/syscollective/saltpeter/internal/sys/sets"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
@@ -42,6 +43,8 @@ type Options struct {
 
 // Launcher starts wrappers on this host. Its set of simulated machines does not change during its lifetime.
 type Launcher struct {
+	scheduler.BasicLauncher
+
 	options           Options
 	simulatedMachines func() map[string]bool // returns the set of machine names; computed once
 	machinesDigest    func() string          // returns a hash of the machine names; computed once
@@ -87,9 +90,12 @@ func (l *Launcher) Resolve(
 	return resolved, nil
 }
 
-// Ping returns those of the given machines that this host simulates.
-func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) {
-	return l.filterSimulatedMachines(machines), nil
+// Ping calls answered for those of the given machines that this host simulates.
+func (l *Launcher) Ping(_ context.Context, machines []string, answered func(machine string)) error {
+	for _, machine := range l.filterSimulatedMachines(machines) {
+		answered(machine)
+	}
+	return nil
 }
 
 // filterSimulatedMachines returns a copy of machines with only those that this host simulates.
@@ -125,16 +131,6 @@ func (l *Launcher) Place(job *model.Job) string {
 	// Simulated machines belong to one host, so the key includes the host name. It also includes a hash of the machine
 	// names, which keeps launches from going to the wrapper of a removed machine.
 	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
-}
-
-// Judged implements scheduler.Prestarter. It reports whether each machine must check a job's target expression against
-// its own data, such as Salt grains. It always returns false, because simulated machines are matched only by name.
-func (l *Launcher) Judged(*model.Job) bool { return false }
-
-// Judge implements scheduler.Prestarter. It accepts all the given machines, because simulated machines have no Salt
-// grains or pillar to check against the job's target.
-func (l *Launcher) Judge(_ context.Context, _ *model.Job, machines []string) ([]string, error) {
-	return machines, nil
 }
 
 // Summon starts wrappers ahead of time on the given machines. It only handles machines that are simulated on this host.

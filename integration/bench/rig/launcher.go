@@ -66,7 +66,10 @@ func (n *nodeRole) emitLaunch(launch *model.Launch, window, delay time.Duration)
 }
 
 // Ping implements scheduler.Launcher. No machine responds, because none exists.
-func (l fakeLauncher) Ping(context.Context, []string) ([]string, error) { return nil, nil }
+func (l fakeLauncher) Ping(context.Context, []string, func(string)) error { return nil }
+
+// Place implements scheduler.Launcher. It keeps the local launcher from starting real standby wrappers.
+func (fakeLauncher) Place(*model.Job) string { return "" }
 
 const (
 	maxConcurrentGrants = 512       // grant requests in flight

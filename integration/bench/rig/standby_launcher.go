@@ -9,7 +9,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/salt/match"
 	"github.com/syscollective/saltpeter/internal/sys/sleep"
-	"github.com/syscollective/saltpeter/scheduler"
 )
 
 const (
@@ -41,8 +40,6 @@ func (l standbyLauncher) Resolve(
 	return resolved, err
 }
 
-var _ scheduler.Prestarter = standbyLauncher{}
-
 // WithoutStandby is a command that never gets a standby wrapper, like that of a job with splay.
 const WithoutStandby = "true without a standby wrapper"
 
@@ -65,9 +62,9 @@ func (standbyLauncher) Judged(job *model.Job) bool {
 	return strings.HasSuffix(job.Command, ByGrain)
 }
 
-func (l standbyLauncher) Judge(ctx context.Context, _ *model.Job, machines []string) ([]string, error) {
+func (l standbyLauncher) Judge(ctx context.Context, _ *model.Job, machines []string, onConfirmed func(string)) error {
 	sleep.For(ctx, saltDelay)
-	return l.Ping(ctx, machines)
+	return l.Ping(ctx, machines, onConfirmed)
 }
 
 func (standbyLauncher) Certain() bool { return false }
@@ -75,11 +72,17 @@ func (standbyLauncher) Certain() bool { return false }
 func (standbyLauncher) Gathers() bool { return true }
 
 // Ping implements scheduler.Launcher. Like Salt, it waits for machines that are off until its timeout.
-func (l standbyLauncher) Ping(ctx context.Context, machines []string) ([]string, error) {
-	isOff := func(machine string) bool { return slices.Contains(l.node.spec.OffMachines, machine) }
-	answered := slices.DeleteFunc(slices.Clone(machines), isOff)
-	if len(answered) < len(machines) {
+func (l standbyLauncher) Ping(ctx context.Context, machines []string, answered func(string)) error {
+	isAnyOff := false
+	for _, machine := range machines {
+		if slices.Contains(l.node.spec.OffMachines, machine) {
+			isAnyOff = true
+		} else {
+			answered(machine)
+		}
+	}
+	if isAnyOff {
 		sleep.For(ctx, model.DefaultSettings().PingTimeout)
 	}
-	return answered, nil
+	return nil
 }

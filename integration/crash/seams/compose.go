@@ -185,9 +185,6 @@ type crashLauncher struct {
 	injector *injector
 }
 
-// Unwrap lets the scheduler find all abilities of the real launcher.
-func (l crashLauncher) Unwrap() scheduler.Launcher { return l.Launcher }
-
 // crashStandbyWrappers adds crash points before and after a launch is dispatched to standby wrappers.
 type crashStandbyWrappers struct {
 	scheduler.StandbyWrappers

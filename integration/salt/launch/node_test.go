@@ -80,7 +80,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 		Log:  slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Seams: app.Hooks{
 			FSM:      func(m *fsm.Store) raft.FSM { node.state = m; return m },
-			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node} },
+			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node: node} },
 			Identity: wsgateway.NewSaltKeyVerifier(node.acceptedKeys),
 		},
 	})
@@ -162,7 +162,10 @@ func (n *testNode) acceptedKeys(_ context.Context, machine string) iter.Seq2[[]b
 }
 
 // testLauncher is a scheduler.Launcher that builds publications with saltclient and sends them with Salt's own client.
-type testLauncher struct{ node *testNode }
+type testLauncher struct {
+	scheduler.BasicLauncher
+	node *testNode
+}
 
 func (l testLauncher) Resolve(
 	_ context.Context, _ model.Job, subset []string, _ bool,
@@ -178,8 +181,11 @@ func (l testLauncher) Resolve(
 
 func (l testLauncher) Certain() bool { return false }
 
-func (l testLauncher) Ping(_ context.Context, machines []string) ([]string, error) {
-	return machines, nil
+func (l testLauncher) Ping(_ context.Context, machines []string, answered func(string)) error {
+	for _, machine := range machines {
+		answered(machine)
+	}
+	return nil
 }
 
 func (l testLauncher) Publish(

@@ -7,11 +7,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// MemberReader is implemented by launchers whose matches also depend on the machines that a job had last.
-type MemberReader interface {
-	Members(job *model.Job) Members
-}
-
 // Members holds the machines of a job's last run, in any order.
 type Members struct {
 	Current []string // if the run had today's targets

@@ -1,6 +1,9 @@
 package archtest
 
 import (
+	"io/fs"
+	"os"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,4 +30,25 @@ func TestCheckersQuoteTheManual(t *testing.T) {
 	if count == 0 {
 		t.Error("found no quotation")
 	}
+}
+
+// readSources returns the text of the Go files in and below some directories, by their directory.
+func readSources(t *testing.T, dirs ...string) map[string]string {
+	t.Helper()
+	sources := map[string]string{}
+	for _, dir := range dirs {
+		err := fs.WalkDir(os.DirFS("../../.."), dir, func(file string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Name() == "node_modules" {
+				return fs.SkipDir
+			}
+			if err == nil && strings.HasSuffix(file, ".go") {
+				sources[path.Dir(file)] += readProjectFile(t, file)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return sources
 }
