@@ -10,8 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/app/backup"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -204,7 +202,7 @@ func (a *App) openCluster() (err error) {
 	hooks := &a.opts.Seams
 	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier) // multiplies Raft's timeouts
 	a.diskGuard.LimitRaftLog(&a.opts.Timings)
-	var raftFSM raft.FSM = a.state
+	var raftFSM cluster.StateMachine = a.state
 	if hooks.FSM != nil {
 		raftFSM = hooks.FSM(a.state)
 	}

@@ -6,8 +6,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/launchers"
 	"github.com/syscollective/saltpeter/app/member"
@@ -72,7 +70,7 @@ type Hooks struct {
 
 	// Each of the remaining hooks can change a component's options, or wrap the component.
 	Machine  func(*fsm.Options)                                        // changes the state machine's options
-	FSM      func(*fsm.Store) raft.FSM                                 // wraps the state machine as Raft sees it
+	FSM      func(*fsm.Store) cluster.StateMachine                     // wraps the state machine as Raft sees it
 	Cluster  func(*cluster.Config)                                     // changes the Raft node's configuration
 	Gateway  func(*wsgateway.Config)                                   // changes the gateway's configuration
 	Proposer func(Proposer) Proposer                                   // wraps the leader's proposals to the Raft log

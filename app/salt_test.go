@@ -129,6 +129,14 @@ func (m *fakeMaster) Key(_ context.Context, minion string) ([]byte, error) {
 	return []byte("key of " + minion), m.downErr()
 }
 
+func (*fakeMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
+	return saltclient.KeyFingerprints{}, nil
+}
+
+func (*fakeMaster) Standings(context.Context, []string) (map[string]saltclient.KeyStatus, error) {
+	return nil, nil
+}
+
 func (m *fakeMaster) Health(context.Context) (saltclient.Health, error) {
 	return saltclient.Health{Version: "3007.14", Minions: 1}, m.downErr()
 }

@@ -163,7 +163,7 @@ func TestDoctorAndHealthNameNodeWhoseStateDiffers(t *testing.T) {
 	prepare := func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
 			if name == "c" {
-				o.Seams.FSM = func(store *fsm.Store) raft.FSM { return misreadingFSM{store, &isBuggy} }
+				o.Seams.FSM = func(store *fsm.Store) cluster.StateMachine { return misreadingFSM{store, &isBuggy} }
 			}
 		}
 	}

@@ -60,7 +60,7 @@ type Config struct {
 	ClusterID string         // must match on both sides of a connection between nodes
 	Dir       string         // data directory for the log, the vote and snapshots
 	Memory    *MemoryStorage // replaces Dir in tests
-	FSM       raft.FSM       // the state machine to replicate
+	FSM       StateMachine   // the state machine to replicate
 
 	Listener  net.Listener // accepts connections from other nodes; closed by Node.Close
 	Dial      func(ctx context.Context, addr string) (net.Conn, error)

@@ -1,7 +1,7 @@
 // Package cluster runs one node of a replicated state machine. It manages Raft, the connections between nodes,
 // membership and leadership, and is independent of jobs.
 //
-// [Open] creates a [Node] from a [Config], which includes the raft.FSM to replicate. The main operations are:
+// [Open] creates a [Node] from a [Config], which includes the [StateMachine] to replicate. The main operations are:
 //
 //   - [Node.Propose] commits a command. Commands are batched into log entries by priority.
 //   - [Node.Barrier] makes a following read linearizable, on any node.

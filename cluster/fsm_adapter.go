@@ -17,31 +17,23 @@ import (
 // restart, the node also replays committed entries itself (see replay.go), so the state machine can be ahead of Raft.
 // The adapter therefore tracks both positions, and skips the entries that Raft passes to it a second time.
 
-// AppliedIndexer is an optional interface for a state machine. It tells the node which entries a restored snapshot
-// includes. Without it, a Barrier call after a restore would have to wait for the next entry.
-type AppliedIndexer interface {
-	// AppliedIndex returns the index of the last applied entry.
+// StateMachine is the state that a [Node] replicates.
+type StateMachine interface {
+	raft.FSM
+	// AppliedIndex returns the index of the last applied entry. It shows which entries a restored snapshot includes, so
+	// that a Barrier call after a restore need not wait for the next entry.
 	AppliedIndex() uint64
-}
-
-// ProgressReporter is an optional interface for a state machine that can take a long time to apply one entry. It keeps
-// the watchdog from mistaking slow work for a hang.
-type ProgressReporter interface {
-	// Worked returns a counter that increases as long as the state machine makes progress.
+	// Worked returns a counter that increases as long as the state machine makes progress. It keeps the watchdog from
+	// mistaking a slow entry for a hang.
 	Worked() uint64
-}
-
-// SnapshotSizer is an optional interface for a state machine with large snapshots. The node uses it to take snapshots
-// less often as they grow.
-type SnapshotSizer interface {
-	// SnapshotSize returns the size of the last snapshot in bytes.
+	// SnapshotSize returns the size of the last snapshot in bytes. The node takes snapshots less often as they grow.
 	SnapshotSize() int64
 }
 
 // fsmAdapter wraps the state machine for Raft. It tracks the applied index, and counts the bytes applied since the last
 // snapshot. If an entry can't be applied, it halts and rejects all further entries.
 type fsmAdapter struct {
-	inner              raft.FSM
+	inner              StateMachine
 	onFailure          func(error)
 	calls              stuckCallMonitor // lets the watchdog detect a hung state machine
 	bytesSinceSnapshot atomic.Int64
@@ -75,7 +67,7 @@ type applyResult struct {
 	err     error
 }
 
-func newFSMAdapter(inner raft.FSM, onFailure func(error)) *fsmAdapter {
+func newFSMAdapter(inner StateMachine, onFailure func(error)) *fsmAdapter {
 	return &fsmAdapter{inner: inner, onFailure: onFailure, advanced: newChangeNotifier()}
 }
 
@@ -163,30 +155,23 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	}
 	a.bytesSinceSnapshot.Store(0)
 
-	// Find out which entries the restored state includes. Only an AppliedIndexer can tell.
 	previousIndex := a.stateIndex
-	a.stateIndex, a.raftIndex = 0, 0
-	if indexer, ok := a.inner.(AppliedIndexer); ok {
-		a.stateIndex = indexer.AppliedIndex()
-		// Normally the snapshot advances the state, and Raft continues from there. Otherwise the state machine has kept
-		// a state newer than the snapshot, and Raft still has to catch up with it.
-		if a.stateIndex > previousIndex {
-			a.raftIndex = a.stateIndex
-		}
-		a.advanceAppliedIndex(a.stateIndex)
+	a.stateIndex = a.inner.AppliedIndex()
+	// Normally the snapshot advances the state, and Raft continues from there. Otherwise the state machine has kept a
+	// state newer than the snapshot, and Raft still has to catch up with it.
+	a.raftIndex = 0
+	if a.stateIndex > previousIndex {
+		a.raftIndex = a.stateIndex
 	}
+	a.advanceAppliedIndex(a.stateIndex)
 	return nil
 }
 
-// madeProgress reports whether the state machine's progress counter (see ProgressReporter) differs from *lastCount. It
-// stores the current value in *lastCount for the next call.
+// madeProgress reports whether the state machine's progress counter differs from *lastCount. It stores the current
+// value in *lastCount for the next call.
 func (a *fsmAdapter) madeProgress(lastCount *uint64) bool {
-	reporter, ok := a.inner.(ProgressReporter)
-	if !ok {
-		return false
-	}
 	before := *lastCount
-	*lastCount = reporter.Worked()
+	*lastCount = a.inner.Worked()
 	return *lastCount != before
 }
 

@@ -58,7 +58,7 @@ func TestReplayWithoutLeader(t *testing.T) {
 }
 
 // newerStateFSM is a state machine that ignores Restore, as if its state were newer than the snapshot.
-type newerStateFSM struct{ raft.FSM }
+type newerStateFSM struct{ StateMachine }
 
 func (newerStateFSM) Restore(io.ReadCloser) error { return nil }
 func (newerStateFSM) AppliedIndex() uint64        { return 7 }

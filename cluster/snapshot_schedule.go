@@ -64,10 +64,9 @@ func (n *Node) snapshotDue(sinceLast time.Duration) bool {
 	}
 	threshold := n.cfg.Timings.SnapshotBytes
 	// Raise the threshold for large snapshots, unless it was set below the default to save space on a small disk.
-	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
-	if ok && threshold >= defaultSnapshotBytes {
+	if threshold >= defaultSnapshotBytes {
 		// Use only half the snapshot's size, because a restart replays this many bytes.
-		threshold = max(threshold, sizer.SnapshotSize()/2)
+		threshold = max(threshold, n.cfg.FSM.SnapshotSize()/2)
 	}
 	if n.fsmAdapter.bytesSinceSnapshot.Load() >= threshold {
 		return true
@@ -78,10 +77,9 @@ func (n *Node) snapshotDue(sinceLast time.Duration) bool {
 // snapshotThreshold returns how many log entries Raft should wait for between snapshots. The larger the last snapshot
 // was, the longer Raft waits.
 func (n *Node) snapshotThreshold() uint64 {
-	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
 	// A threshold that was set below the default is never raised.
-	if !ok || n.cfg.Timings.SnapshotLogs < defaultSnapshotLogs {
+	if n.cfg.Timings.SnapshotLogs < defaultSnapshotLogs {
 		return n.cfg.Timings.SnapshotLogs
 	}
-	return max(n.cfg.Timings.SnapshotLogs, uint64(sizer.SnapshotSize()/snapshotBytesPerEntry))
+	return max(n.cfg.Timings.SnapshotLogs, uint64(n.cfg.FSM.SnapshotSize()/snapshotBytesPerEntry))
 }

@@ -36,6 +36,8 @@ type bulkKeyReader interface {
 	ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error)
 }
 
+var _ bulkKeyReader = (*API)(nil)
+
 // keyCache batches and caches the key requests to a bulkKeyReader. Only one request runs at a time, and callers that
 // arrive in the meantime share the next one.
 type keyCache struct {

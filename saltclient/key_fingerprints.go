@@ -30,13 +30,6 @@ type KeyFingerprints struct {
 	Own string `json:"own" cbor:"3,keyasint,omitempty"`
 }
 
-// keyFingerprinter is an optional interface for masters that can cheaply detect changes to their accepted keys.
-type keyFingerprinter interface {
-	// KeyMarks returns the fingerprints of the master's accepted keys. Pass the State field of the previous result as
-	// knownState. If no key has changed since then, the fingerprints may be omitted.
-	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
-}
-
 // keyFingerprintCache holds the most recent key fingerprints of one master.
 type keyFingerprintCache struct {
 	KeyFingerprints
@@ -56,17 +49,13 @@ func (m *Masters) watchKeys(ctx context.Context) {
 // refreshFingerprints fetches and stores the fingerprints of the keys that the master has accepted. If that fails, it
 // keeps the previous fingerprints, and does not mark the master as failing.
 func (c *masterConnection) refreshFingerprints(ctx context.Context) {
-	fingerprinter, ok := c.getMaster().(keyFingerprinter)
-	if !ok {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 
 	c.mu.Lock()
 	previous := c.fingerprints
 	c.mu.Unlock()
-	latest, err := fingerprinter.KeyMarks(ctx, previous.State)
+	latest, err := c.getMaster().KeyMarks(ctx, previous.State)
 	if err != nil {
 		return
 	}
@@ -170,8 +159,7 @@ func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFin
 	return result, err
 }
 
-// KeyMarks asks the other node for the fingerprints of the minion keys that its master has accepted. It returns an
-// error if that node's version does not support the request. It implements keyFingerprinter.
+// KeyMarks asks the other node for the fingerprints of the minion keys that its master has accepted.
 func (r *RemoteMaster) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindFingerprints, KnownState: knownState})
 	if err != nil || resp.Fingerprints == nil {

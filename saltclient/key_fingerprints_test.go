@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/await"
 )
 
-// fingerprintMaster is a stub master that implements keyFingerprinter. Tests may change its keys and connected minions
+// fingerprintMaster is a stub master that reports its keys. Tests may change its keys and connected minions
 // with update, while it is failing or idle.
 type fingerprintMaster struct {
 	*stubMaster

@@ -26,12 +26,6 @@ type KeyStatus struct {
 	NoPillar bool `json:"no_pillar,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
-// keyStatusReader is an optional interface for masters that can report the KeyStatus of minions.
-type keyStatusReader interface {
-	// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted.
-	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
-}
-
 // KeyStatuses returns the problems with the machines' keys or cached data, indexed by machine and then by master name.
 // It is meant for diagnostics. A master that can't answer is left out of the result, but is not marked as failing.
 func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
@@ -42,11 +36,7 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 	out := make(map[string]map[string]KeyStatus)
 	m.forEachConnection(func(c *masterConnection) {
 		master := c.getMaster()
-		reader, ok := master.(keyStatusReader)
-		if !ok {
-			return
-		}
-		statuses, err := reader.Standings(ctx, machines)
+		statuses, err := master.Standings(ctx, machines)
 		if err != nil {
 			m.opts.Logger.Debug("failed to read the status of minions", "master", master.Name(), "err", err)
 			return
@@ -65,14 +55,13 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 }
 
 // Standings checks the keys and cached data of the given minions. It returns a status for each minion that has a
-// problem. It implements keyStatusReader.
+// problem.
 func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
 	err = b.query(ctx, "standings", map[string]any{"minions": minions}, &statuses)
 	return statuses, err
 }
 
 // Standings asks the remote node's Salt master whether the given minions have problems with their keys or cached data.
-// It fails if the remote node is too old to support the request. It implements keyStatusReader.
 func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err // resp is a struct, so it is safe to read after an error

@@ -35,6 +35,13 @@ type Master interface {
 	// ErrNoKey if there is none.
 	Key(ctx context.Context, minion string) ([]byte, error)
 
+	// KeyMarks returns the fingerprints of the master's accepted keys. Pass the State field of the previous result as
+	// knownState. If no key has changed since then, the fingerprints may be omitted.
+	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
+
+	// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted.
+	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
+
 	// Health checks that the Salt master itself responds. It is not enough that salt-api or a helper process does.
 	Health(ctx context.Context) (Health, error)
 }

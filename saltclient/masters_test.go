@@ -143,6 +143,14 @@ func (s *stubMaster) Returns(context.Context, model.LaunchID, []string, int) ([]
 	return nil, nil
 }
 
+func (*stubMaster) KeyMarks(context.Context, string) (KeyFingerprints, error) {
+	return KeyFingerprints{}, nil
+}
+
+func (*stubMaster) Standings(context.Context, []string) (map[string]KeyStatus, error) {
+	return nil, nil
+}
+
 func (s *stubMaster) Key(ctx context.Context, minion string) ([]byte, error) {
 	if err := s.simulateCall(ctx, "key %s", minion); err != nil {
 		return nil, err

@@ -20,7 +20,8 @@ func TestPingOfDownMachinesDoesNotBlockOtherCalls(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, down := range all[1:] {
 			wg.Go(func() {
-				if up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{down}); err != nil || len(up) > 0 {
+				up, err := pingAndWait(timeoutContext(t, 15*time.Second), m, []string{down})
+				if err != nil || len(up) > 0 {
 					t.Errorf("Ping(%s) = %v, %v, want it down", down, up, err)
 				}
 			})

@@ -74,18 +74,10 @@ func (req *remoteRequest) execute(
 	case kindClock:
 		resp.Clock = time.Since(clockOrigin)
 	case kindKeyStatuses:
-		reader, ok := master.(keyStatusReader)
-		if !ok {
-			return fmt.Errorf("%w: this master can't report the state of its minions", ErrUnreachable)
-		}
-		resp.KeyStatuses, err = reader.Standings(ctx, req.Minions)
+		resp.KeyStatuses, err = master.Standings(ctx, req.Minions)
 	case kindFingerprints:
-		fingerprinter, ok := master.(keyFingerprinter)
-		if !ok {
-			return fmt.Errorf("%w: this master can't tell which keys have changed", ErrUnreachable)
-		}
 		resp.Fingerprints = new(KeyFingerprints)
-		*resp.Fingerprints, err = fingerprinter.KeyMarks(ctx, req.KnownState)
+		*resp.Fingerprints, err = master.KeyMarks(ctx, req.KnownState)
 	default:
 		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, req.Kind)
 	}

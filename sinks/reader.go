@@ -69,16 +69,12 @@ type Destination interface {
 	// Bring delivers events. It retries until each event is delivered or permanently rejected, and returns an error
 	// only if ctx is done.
 	Bring(ctx context.Context, events []Record, reporter StatusReporter) error
-}
-
-// BackgroundWorker is an optional interface for a Destination that has work to do between deliveries, such as retries.
-type BackgroundWorker interface {
-	// Keep does the background work that is due, and returns the status of the remaining work. The Reader calls it
-	// between deliveries, and after the delay that the previous call requested.
+	// Keep does the background work that is due, such as retries, and returns the status of the remaining work. The
+	// Reader calls it between deliveries, and after the delay that the previous call requested.
 	Keep(ctx context.Context, reporter StatusReporter) WorkStatus
 }
 
-// WorkStatus describes the work that a BackgroundWorker still has pending.
+// WorkStatus describes the work that a Destination still has pending.
 type WorkStatus struct {
 	// Again is the delay until Keep should be called again. If it is 0, Keep is called after the next event.
 	Again time.Duration
@@ -115,8 +111,8 @@ type Reader struct {
 	cursor           model.FeedReader // the current position and delivery problem
 	saved            model.FeedReader // the cursor as it was last saved
 	savedAt          time.Time        // time of the last save
-	oldestPending    uint64           // first event that a BackgroundWorker still has pending, or 0
-	hasWorkerProblem bool             // the BackgroundWorker's last status had a problem
+	oldestPending    uint64           // first event that the destination still has pending, or 0
+	hasWorkerProblem bool             // the destination's last status had a problem
 }
 
 // readerRound is the outcome of one round of a Reader's loop, in which it reads the feed and delivers the events.
@@ -125,8 +121,8 @@ type readerRound struct {
 	delivered bool            // the destination received events
 	advanced  bool            // the cursor moved, so the feed may have more events
 
-	workDelay    time.Duration // time until the BackgroundWorker wants to run again, or 0 if it can wait for an event
-	workResolved bool          // the BackgroundWorker has just cleared its backlog or recovered from a problem
+	workDelay    time.Duration // time until the destination wants to run again, or 0 if it can wait for an event
+	workResolved bool          // the destination has just cleared its backlog or recovered from a problem
 }
 
 // Run delivers events until ctx is done, and always returns nil. It starts no goroutines.
@@ -210,16 +206,13 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker. It also updates the error
-// status that operators see. The caller sets delivered if the destination has just received events.
+// doBackgroundWork lets the destination do its pending work. It also updates the error status
+// that operators see. The caller sets delivered if the destination has just received events.
 //
 // delay is the time until more work is due. resolved is true if the destination has just cleared its backlog or
 // recovered from a problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
-	var status WorkStatus
-	if worker, ok := r.Place.(BackgroundWorker); ok {
-		status = worker.Keep(ctx, r.newReporter(ctx))
-	}
+	status := r.Place.Keep(ctx, r.newReporter(ctx))
 	if ctx.Err() != nil {
 		return 0, false
 	}

@@ -74,6 +74,8 @@ func (env *fakeReaderEnv) Move(_ context.Context, r model.FeedReader) error {
 
 func (env *fakeReaderEnv) Wants(e *model.Event) bool { return e.Seq%10 != 0 }
 
+func (*fakeReaderEnv) Keep(context.Context, StatusReporter) WorkStatus { return WorkStatus{} }
+
 func (env *fakeReaderEnv) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
 	for {
 		env.mu.Lock()

@@ -222,7 +222,7 @@ func (r *commandRunner) collectResult(proc Process, cause string) sessionEvent {
 	cpuTime := r.cpuTime(proc)
 	var survivors string
 	if cause != wire.CauseExit {
-		survivors = spawn.DescribeSurvivors(proc)
+		survivors = proc.DescribeSurvivors()
 	}
 	status := proc.Reap()
 

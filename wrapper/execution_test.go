@@ -254,8 +254,6 @@ func (e readyExecutor) Prepare(ctx context.Context, spec *model.CommandSpec) (Pr
 	return readyProcess{proc, e}, err
 }
 
-func (p readyProcess) Unwrap() Process { return p.Process }
-
 func (p readyProcess) Exec(deadline time.Duration) error {
 	if err := p.Process.Exec(deadline); err != nil {
 		return err

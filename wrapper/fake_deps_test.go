@@ -75,6 +75,7 @@ func (p *fakeProcess) Read(b []byte) (int, error)   { return p.reader.Read(b) }
 func (p *fakeProcess) ReadRest([]byte) (int, error) { return 0, io.EOF }
 func (p *fakeProcess) StopReading()                 { p.reader.Close() }
 func (p *fakeProcess) Wait()                        { <-p.exited }
+func (p *fakeProcess) DescribeSurvivors() string    { return "" }
 func (p *fakeProcess) Reap() syscall.WaitStatus     { return syscall.WaitStatus(p.code << 8) }
 
 func (p *fakeProcess) SignalAll(sig syscall.Signal) {

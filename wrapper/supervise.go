@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/wire"
-	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 // This file watches a running command and forwards its output. After a timeout or kill request, it terminates the
@@ -193,7 +192,7 @@ func (t *terminationState) stopTimers() {
 // false if the pipe seems to be open only because the command left a detached process behind.
 func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	// A daemon that keeps writing would otherwise outlast the timeout.
-	if r.spec.WaitForChildren && spawn.DescribeSurvivors(proc) != "" {
+	if r.spec.WaitForChildren && proc.DescribeSurvivors() != "" {
 		return false
 	}
 	// Only a read that has blocked for a while shows that the pipe is idle.

@@ -8,7 +8,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/sys/cache"
 	"github.com/syscollective/saltpeter/sinks"
-	"github.com/syscollective/saltpeter/sinks/notify"
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 
@@ -107,10 +106,3 @@ func (c searchServerConfig) open(w *EventForwarder) (sinks.Destination, error) {
 }
 
 func (searchServerConfig) minInterval() time.Duration { return 0 }
-
-// sinks.Reader finds this optional interface by type assertion.
-var (
-	_ sinks.BackgroundWorker = (*notify.Channel)(nil)
-	_ sinks.BackgroundWorker = (*notify.Heartbeats)(nil)
-	_ sinks.BackgroundWorker = (*search.Writer)(nil)
-)

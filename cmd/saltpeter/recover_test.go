@@ -89,7 +89,10 @@ func TestRecoverRefusesWhileMemberHasLeader(t *testing.T) {
 // emptyFSM ignores all entries. The test ends before a snapshot is due.
 type emptyFSM struct{ raft.FSM }
 
-func (emptyFSM) Apply(*raft.Log) any { return []any{} }
+func (emptyFSM) Apply(*raft.Log) any  { return []any{} }
+func (emptyFSM) AppliedIndex() uint64 { return 0 }
+func (emptyFSM) Worked() uint64       { return 0 }
+func (emptyFSM) SnapshotSize() int64  { return 0 }
 
 // startThreeVoters runs the nodes a, b and c, of which c uses the data directory dir.
 func startThreeVoters(t *testing.T, dir string) (stop map[string]func()) {

@@ -16,8 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/cluster"
@@ -73,7 +71,7 @@ func (c *testCluster) startNode(host *vnet.Host, flags []string, options app.Opt
 			return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[kind])
 		},
 		Room: func() (free, total uint64) { return 50 << 30, 100 << 30 },
-		FSM: func(state *fsm.Store) raft.FSM {
+		FSM: func(state *fsm.Store) cluster.StateMachine {
 			c.states = append(c.states, state)
 			return state
 		},

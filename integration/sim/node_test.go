@@ -237,7 +237,7 @@ func (n *node) options(proc *nodeProcess) app.Options {
 					notify(c)
 				}
 			},
-			FSM: func(m *fsm.Store) raft.FSM {
+			FSM: func(m *fsm.Store) cluster.StateMachine {
 				proc.state = m
 				return recordingFSM{m, proc}
 			},

@@ -307,6 +307,8 @@ func (p *commandProcess) Wait() {
 	p.parent.machine.gate.wait()
 }
 
+func (p *commandProcess) DescribeSurvivors() string { return "" }
+
 // Reap implements wrapper.Process.
 func (p *commandProcess) Reap() syscall.WaitStatus {
 	p.mu.Lock()

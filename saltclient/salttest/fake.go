@@ -235,6 +235,11 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
+// KeyMarks reports no keys, so the leader doesn't probe this master's minions.
+func (m *FakeMaster) KeyMarks(context.Context, string) (saltclient.KeyFingerprints, error) {
+	return saltclient.KeyFingerprints{}, nil
+}
+
 // Standings returns the simulated KeyStatus of each of the given minions that has a problem. A minion is marked as
 // Blank if this master has no cached Salt grains and pillar data for it.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {

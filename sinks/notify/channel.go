@@ -125,7 +125,7 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	return d.sendAll(ctx)
 }
 
-// Keep implements sinks.BackgroundWorker. Once per repeatInterval, it does whichever of these applies:
+// Keep implements sinks.Destination. Once per repeatInterval, it does whichever of these applies:
 //   - It resends the alerts that are open or were recently resolved, if c.Active is set.
 //   - It retries the mails that the server has deferred.
 //   - It sends a notice about an expired message. The channel counts as failing until the receiver accepts one.

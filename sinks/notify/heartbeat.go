@@ -86,7 +86,7 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 	return ctx.Err()
 }
 
-// Keep implements sinks.BackgroundWorker. It sends the heartbeats that are due, and schedules retries for those that
+// Keep implements sinks.Destination. It sends the heartbeats that are due, and schedules retries for those that
 // fail.
 func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	now := time.Now()

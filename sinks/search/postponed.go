@@ -90,7 +90,7 @@ func (w *Writer) postponeOrDrop(item *bulkItem, outcome bulkItemOutcome, reason 
 	}
 }
 
-// Keep retries the postponed documents, at most once per postponedRetryInterval. It implements sinks.BackgroundWorker.
+// Keep retries the postponed documents, at most once per postponedRetryInterval. It implements sinks.Destination.
 func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	isRetryDue := time.Since(w.lastRetry) >= postponedRetryInterval
 	for _, index := range slices.Sorted(maps.Keys(w.backlogs)) {

@@ -144,5 +144,6 @@ func (*process) ReadRest([]byte) (int, error) { return 0, io.EOF }
 func (*process) StopReading()                 {}
 func (p *process) Wait()                      { <-p.ctx.Done() }
 func (p *process) AnyAlive() bool             { return p.ctx.Err() == nil }
+func (p *process) DescribeSurvivors() string  { return "" }
 func (p *process) Reap() syscall.WaitStatus   { return syscall.WaitStatus(p.status.Load()) }
 func (p *process) Close()                     { p.end() }

@@ -208,7 +208,7 @@ func (n *nodeRole) clusterID() (string, error) {
 // hooks returns the app hooks that instrument the node and apply its spec.
 func (n *nodeRole) hooks() app.Hooks {
 	hooks := app.Hooks{
-		FSM: func(store *fsm.Store) raft.FSM {
+		FSM: func(store *fsm.Store) cluster.StateMachine {
 			n.store.Store(store)
 			return &recordingFSM{Store: store, recorder: &n.snapshots}
 		},

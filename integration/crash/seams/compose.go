@@ -33,7 +33,7 @@ func Install(opts *app.Options) error {
 	if path := os.Getenv("SP_CLOCK"); path != "" {
 		opts.Seams.Wall = func() time.Time { return time.Now().Add(readClockOffset(path)) }
 	}
-	opts.Seams.FSM = func(m *fsm.Store) raft.FSM { return crashFSM{m, inj} }
+	opts.Seams.FSM = func(m *fsm.Store) cluster.StateMachine { return crashFSM{m, inj} }
 	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return crashLauncher{l, inj} }
 	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers {

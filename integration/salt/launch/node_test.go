@@ -17,11 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/app"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
@@ -79,7 +78,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 		Node: nodeSettings(t, dir, apiPort),
 		Log:  slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Seams: app.Hooks{
-			FSM:      func(m *fsm.Store) raft.FSM { node.state = m; return m },
+			FSM:      func(m *fsm.Store) cluster.StateMachine { node.state = m; return m },
 			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node: node} },
 			Identity: wsgateway.NewSaltKeyVerifier(node.acceptedKeys),
 		},

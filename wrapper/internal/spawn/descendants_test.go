@@ -35,7 +35,8 @@ func TestDescribeSurvivorsNamesRemainingWork(t *testing.T) {
 
 			p.SignalAll(syscall.SIGTERM)
 			p.Wait()
-			got := DescribeSurvivors(withWarnings(maskSecrets(p, map[string]string{"A": "swordfish"}), []string{"w"}))
+			wrapped := withWarnings(maskSecrets(p, map[string]string{"A": "swordfish"}), []string{"w"})
+			got := wrapped.DescribeSurvivors()
 
 			if want := fmt.Sprintf("PID [%d]", child); !strings.HasSuffix(got, want) {
 				t.Errorf("got %q, want the suffix %q", got, want)

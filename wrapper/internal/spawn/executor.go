@@ -46,6 +46,9 @@ type Process interface {
 	SignalAll(sig syscall.Signal)
 	// AnyAlive reports whether any process that SignalAll would signal is still running.
 	AnyAlive() bool
+	// DescribeSurvivors returns a message about the processes that have survived the kill of the command, or "" if
+	// there are none. It must be called before Reap.
+	DescribeSurvivors() string
 	// Reap releases the PID and returns the exit status. It must be called after Wait.
 	Reap() syscall.WaitStatus
 	// Close closes the pipes to the process. If the process is still waiting for Exec, it exits without running the

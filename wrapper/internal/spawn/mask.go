@@ -145,9 +145,6 @@ type secretMaskingProcess struct {
 	err error // the last read's error, which is returned after the output in ready
 }
 
-// Unwrap returns the underlying process.
-func (m *secretMaskingProcess) Unwrap() Process { return m.Process }
-
 // maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if there is nothing to mask.
 func maskSecrets(p Process, secrets map[string]string) Process {
 	lines := maskableLines(secrets)

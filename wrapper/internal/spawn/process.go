@@ -170,21 +170,15 @@ func (p *localProcess) isOutputOpen() (isOpen bool) {
 	return isOpen
 }
 
-// DescribeSurvivors returns a message about the processes that have survived the kill of a command, or "" if there are
-// none. It must be called before Reap.
-func DescribeSurvivors(proc Process) string {
+// DescribeSurvivors implements Process.
+func (p *localProcess) DescribeSurvivors() string {
 	const maxPIDs = 10
-	switch p := proc.(type) {
-	case interface{ Unwrap() Process }:
-		return DescribeSurvivors(p.Unwrap())
-	case *localProcess:
-		if pids := slices.Sorted(maps.Keys(p.findRemainingProcesses())); len(pids) > 0 {
-			return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
-				len(pids), pids[:min(len(pids), maxPIDs)])
-		}
-		if p.isOutputOpen() {
-			return "still running: a daemon, whose next write to the output will fail"
-		}
+	if pids := slices.Sorted(maps.Keys(p.findRemainingProcesses())); len(pids) > 0 {
+		return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
+			len(pids), pids[:min(len(pids), maxPIDs)])
+	}
+	if p.isOutputOpen() {
+		return "still running: a daemon, whose next write to the output will fail"
 	}
 	return ""
 }

@@ -69,9 +69,6 @@ type ProcessWithWarning struct {
 	Warning string
 }
 
-// Unwrap returns the underlying process.
-func (p *ProcessWithWarning) Unwrap() Process { return p.Process }
-
 // withWarnings attaches the warnings to p. It returns p itself if there are none.
 func withWarnings(p Process, warnings []string) Process {
 	if len(warnings) == 0 {
