@@ -42,7 +42,7 @@ type Gateway struct {
 	heartbeats *heartbeatForwarder
 	// writers tracks the goroutines that write to sessions. No writer starts after its session has ended.
 	writers sync.WaitGroup
-	legacy  *legacyWrapperHandler
+	python  *pythonWrapperHandler
 	// queueBudget limits the total size of the unacknowledged updates of all sessions.
 	queueBudget *semaphore.Weighted
 	// readBuffers holds *bytes.Buffer values for reading messages.
@@ -55,7 +55,7 @@ type Gateway struct {
 	numSessions atomic.Int64  // sessions that are upgraded and not yet closed
 
 	handshakeWG    sync.WaitGroup  // tracks the connections that are not upgraded to WebSocket yet
-	legacyWG       sync.WaitGroup  // tracks the handlers for wrappers of the old Python version
+	pythonWG       sync.WaitGroup  // tracks the handlers for wrappers of the old Python version
 	numHandshakes  atomic.Int64    // the number of connections in handshakeWG
 	handshakeSlots chan struct{}   // limits those connections; a waiting Accept call also takes a slot
 	stopping       context.Context // canceled when Serve stops accepting connections
@@ -92,7 +92,7 @@ func New(cfg Config) *Gateway {
 	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)
 	g.batcher = newUpdateBatcher(cfg.Leader, limits, g.log, g.metrics, g.queueBudget.Release)
 	g.heartbeats = newHeartbeatForwarder(cfg.Leader, limits, g.log)
-	g.legacy = newLegacyWrapperHandler()
+	g.python = newPythonWrapperHandler()
 	g.stopping, g.stop = context.WithCancel(context.Background())
 	g.urls.Store(new(string))
 	return g
@@ -168,7 +168,7 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 
 	// Wait for the HTTP handlers, and then end the sessions.
 	g.handshakeWG.Wait()
-	g.legacyWG.Wait()
+	g.pythonWG.Wait()
 	g.closeAllSessions(errShuttingDown)
 	readers.Wait()
 	return listenerErr

@@ -123,7 +123,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		tlsConn := sniffed.tlsConn.Load()
 		if tlsConn == nil {
 			// Only wrappers of the old Python version connect without TLS.
-			g.serveLegacyWrapper(w, r)
+			g.servePythonWrapper(w, r)
 			return
 		}
 		conn = tlsConn
@@ -161,12 +161,12 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveLegacyWrapper serves a wrapper of Saltpeter's old Python version until the wrapper disconnects or the
+// servePythonWrapper serves a wrapper of Saltpeter's old Python version until the wrapper disconnects or the
 // gateway stops.
-func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
-	// This must happen before releaseHandshakeSlot, because Serve waits for handshakeWG first and then for legacyWG.
-	g.legacyWG.Add(1)
-	defer g.legacyWG.Done()
+func (g *Gateway) servePythonWrapper(w http.ResponseWriter, r *http.Request) {
+	// This must happen before releaseHandshakeSlot, because Serve waits for handshakeWG first and then for pythonWG.
+	g.pythonWG.Add(1)
+	defer g.pythonWG.Done()
 	// serve calls releaseHandshakeSlot once the connection is upgraded.
-	g.legacy.serve(g.stopping, w, r, g.releaseHandshakeSlot)
+	g.python.serve(g.stopping, w, r, g.releaseHandshakeSlot)
 }

@@ -11,48 +11,48 @@ import (
 )
 
 // Saltpeter was once written in Python. After a migration, commands that the Python version started may still be
-// running, and their (legacy) wrappers connect to this port without TLS. This file lets those wrappers finish.
+// running, and their wrappers connect to this port without TLS. This file lets those wrappers finish.
 //
 // Their messages are acknowledged and discarded. Without acknowledgments, a command with a lot of output would block
 // while holding the job's lock.
 
 const (
-	// maxLegacyConns limits how many wrappers of the old Python version may be connected at once.
-	maxLegacyConns = 5000
-	// maxLegacyReads limits how many messages from legacy wrappers are read into memory at once.
-	maxLegacyReads = 16
-	// maxLegacyMessageBytes limits the size of a legacy wrapper's message. A message can carry 500 KB of output, which
+	// maxPythonConns limits how many wrappers of the old Python version may be connected at once.
+	maxPythonConns = 5000
+	// maxPythonReads limits how many messages from Python wrappers are read into memory at once.
+	maxPythonReads = 16
+	// maxPythonMessageBytes limits the size of a Python wrapper's message. A message can carry 500 KB of output, which
 	// is several times larger as JSON.
-	maxLegacyMessageBytes = 4 << 20
-	// legacyIdleTimeout is how long a legacy wrapper may be silent. Such a wrapper sends a heartbeat every 5 seconds.
-	legacyIdleTimeout = 2 * time.Minute
+	maxPythonMessageBytes = 4 << 20
+	// pythonIdleTimeout is how long a Python wrapper may be silent. Such a wrapper sends a heartbeat every 5 seconds.
+	pythonIdleTimeout = 2 * time.Minute
 )
 
-// legacyWrapperHandler serves wrappers that the old Python version of Saltpeter started. It acknowledges their messages
+// pythonWrapperHandler serves wrappers that the old Python version of Saltpeter started. It acknowledges their messages
 // so that their commands can finish, but stores nothing.
-type legacyWrapperHandler struct {
+type pythonWrapperHandler struct {
 	connSlots chan struct{}
 	readSlots chan struct{}
 }
 
-func newLegacyWrapperHandler() *legacyWrapperHandler {
-	return &legacyWrapperHandler{
-		connSlots: make(chan struct{}, maxLegacyConns),
-		readSlots: make(chan struct{}, maxLegacyReads),
+func newPythonWrapperHandler() *pythonWrapperHandler {
+	return &pythonWrapperHandler{
+		connSlots: make(chan struct{}, maxPythonConns),
+		readSlots: make(chan struct{}, maxPythonReads),
 	}
 }
 
-// legacyMessage is a message from a wrapper of the old Python version. It has only the fields that are
+// pythonMessage is a message from a wrapper of the old Python version. It has only the fields that are
 // needed to respond.
-type legacyMessage struct {
+type pythonMessage struct {
 	Type string          `json:"type"`
 	Seq  json.RawMessage `json:"seq"`
 	Next *int64          `json:"next_seq"`
 }
 
-// serve handles one legacy wrapper until it disconnects or ctx is canceled. It calls onUpgrade once the connection is a
+// serve handles one Python wrapper until it disconnects or ctx is canceled. It calls onUpgrade once the connection is a
 // WebSocket.
-func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, onUpgrade func()) {
+func (h *pythonWrapperHandler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, onUpgrade func()) {
 	select {
 	case h.connSlots <- struct{}{}:
 		defer func() { <-h.connSlots }()
@@ -70,7 +70,7 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 	}
 	onUpgrade()
 	defer ws.CloseNow()
-	ws.SetReadLimit(maxLegacyMessageBytes)
+	ws.SetReadLimit(maxPythonMessageBytes)
 
 	for {
 		resp, err := h.readAndBuildResponse(ctx, ws)
@@ -80,25 +80,25 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 		if resp == nil {
 			continue
 		}
-		if err := writeLegacyResponse(ctx, ws, resp); err != nil {
+		if err := writePythonResponse(ctx, ws, resp); err != nil {
 			return
 		}
 	}
 }
 
-func writeLegacyResponse(ctx context.Context, ws *websocket.Conn, resp map[string]any) error {
+func writePythonResponse(ctx context.Context, ws *websocket.Conn, resp map[string]any) error {
 	text, err := json.Marshal(resp)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pythonIdleTimeout)
 	defer cancel()
 	return ws.Write(ctx, websocket.MessageText, text)
 }
 
 // readAndBuildResponse reads one message and returns the response to send, or nil if the message needs none.
-func (h *legacyWrapperHandler) readAndBuildResponse(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
-	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
+func (h *pythonWrapperHandler) readAndBuildResponse(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
+	ctx, cancel := context.WithTimeout(ctx, pythonIdleTimeout)
 	defer cancel()
 	_, body, err := ws.Reader(ctx)
 	if err != nil {
@@ -117,7 +117,7 @@ func (h *legacyWrapperHandler) readAndBuildResponse(ctx context.Context, ws *web
 		return nil, err
 	}
 
-	var m legacyMessage
+	var m pythonMessage
 	if json.Unmarshal(text, &m) != nil {
 		return nil, nil // ignore a message that is not understood
 	}
@@ -125,7 +125,7 @@ func (h *legacyWrapperHandler) readAndBuildResponse(ctx context.Context, ws *web
 }
 
 // buildResponse returns the response to m, or nil if m needs none.
-func (m *legacyMessage) buildResponse() map[string]any {
+func (m *pythonMessage) buildResponse() map[string]any {
 	switch m.Type {
 	case "connect", "start":
 		return map[string]any{"type": "ack", "ack_type": m.Type}

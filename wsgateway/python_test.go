@@ -9,14 +9,14 @@ import (
 )
 
 // A wrapper of the Python Saltpeter connects without TLS and gets the responses that it needs to finish.
-func TestLegacyWrapperResponses(t *testing.T) {
+func TestPythonWrapperResponses(t *testing.T) {
 	gw := startTLSGateway(t, newBenchLeader(0), nil)
 	ws, _, err := websocket.Dial(t.Context(), "ws://"+gw.addr+"/any/path", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ws.CloseNow()
-	// A legacy wrapper that stays connected must not block the gateway's shutdown.
+	// A Python wrapper that stays connected must not block the gateway's shutdown.
 	if _, _, err := websocket.Dial(t.Context(), "ws://"+gw.addr, nil); err != nil {
 		t.Fatal(err)
 	}
