@@ -17,8 +17,7 @@ type RunDetail struct {
 	Command  string `json:"command"`
 	Function string `json:"function,omitempty"`
 	User     string `json:"user,omitempty"`
-	// DefaultUser reports that the job named no user, so the command ran as the wrapper's or the minion's user. Older
-	// nodes omit both User and DefaultUser.
+	// DefaultUser reports that the job named no user, so the command ran as the wrapper's or the minion's user.
 	DefaultUser bool `json:"default_user,omitempty"`
 	// Active is the number of other runs of the job that would block a new run now.
 	Active int `json:"active"`

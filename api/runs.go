@@ -129,12 +129,12 @@ func (r *Run) JobChangeText() string {
 // CountsAsFailed reports whether the run failed or was killed, and is not waiting for a retry. A skipped run doesn't
 // count (see [Run.WasSkipped]). Neither does a late (catch-up) run whose machines were still unavailable.
 func (r *Run) CountsAsFailed() bool {
-	return r.ClassName() == ClassFailed || r.ClassName() == ClassKilled
+	return r.Class == ClassFailed || r.Class == ClassKilled
 }
 
 // WasSkipped reports whether the run was skipped on all machines. That happens when the machines are busy or in
 // maintenance, or when the run is canceled while it waits. r.Text has the reason.
-func (r *Run) WasSkipped() bool { return r.ClassName() == ClassSkipped }
+func (r *Run) WasSkipped() bool { return r.Class == ClassSkipped }
 
 // The values of [Run.Class] that summaries count.
 const (
@@ -145,26 +145,6 @@ const (
 	ClassRunning  = "running"
 	ClassRetrying = "retrying" // the run has failed, and waits for its retry
 )
-
-// ClassName returns r.Class. For a run from a node that is too old to send it, it derives the class.
-func (r *Run) ClassName() string {
-	if r.Class != "" {
-		return r.Class
-	}
-	if r.AwaitsRetry() {
-		return ClassRetrying
-	}
-	// The rules are in model.Run.Class. Convert only the fields that it reads.
-	run := model.Run{Cause: r.Cause}
-	run.State, _ = model.ParseRunState(r.State) // an unknown state counts as unfinished
-	for _, state := range []model.TargetState{model.InMaintenance, model.Overlapping} {
-		run.Counts[state] = uint32(r.Counts[state.String()])
-	}
-	if r.EndReason == model.ReasonCanceled.String() {
-		run.EndReason = model.ReasonCanceled
-	}
-	return run.Class().String()
-}
 
 // Killed is the response to a kill request.
 type Killed struct {

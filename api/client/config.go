@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // reloadTimeout is the extra time that the client allows for the leader to read configuration files.
@@ -22,8 +21,7 @@ func (c *Client) Reload(ctx context.Context, force bool) (Answer[api.Reloaded], 
 
 // ConfigSource returns the active configuration's revision and where it came from.
 func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], error) {
-	got, err := getJSON[api.ConfigSource](ctx, c, "config")
-	return got, explainNotFoundAsOldNode(err)
+	return getJSON[api.ConfigSource](ctx, c, "config")
 }
 
 // History lists the revisions of the configuration, newest first.
@@ -38,10 +36,9 @@ func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.C
 	// The append turns a nil list of files into an empty one.
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
 	body.ShowCommands = p.ShowCommands
-	got, err := doJSONRequest[api.ConfigPushed](ctx, c, request{
+	return doJSONRequest[api.ConfigPushed](ctx, c, request{
 		method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout,
 	})
-	return got, explainNotFoundAsOldNode(err)
 }
 
 // UseFiles discards the configuration that was pushed through the API, and switches the cluster back to the files on
@@ -50,22 +47,11 @@ func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.C
 // Set from to the number of the revision that you mean to discard, or to 0 for any revision. If another revision is
 // active, for example after a concurrent push, nothing changes.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
-	got, err := doJSONRequest[api.Reloaded](ctx, c, request{
+	return doJSONRequest[api.Reloaded](ctx, c, request{
 		method:       http.MethodPost,
 		path:         "config/files",
 		body:         api.BackBody{From: from, DryRun: dryRun},
 		readOnly:     dryRun,
 		extraTimeout: reloadTimeout,
 	})
-	return got, explainNotFoundAsOldNode(err)
-}
-
-// explainNotFoundAsOldNode replaces a "not found" error with an error that says the node is too old. Use it for API
-// routes that older versions lack.
-func explainNotFoundAsOldNode(err error) error {
-	if err == nil || model.CodeOf(err) != model.CodeNotFound {
-		return err
-	}
-	return model.Errorf(model.CodeConflict, "the node that answered is too old for this request").
-		WithHint("upgrade it, or ask another one: --addr")
 }

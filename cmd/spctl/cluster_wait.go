@@ -185,7 +185,7 @@ func (g clusterGoal) findObstacles(cluster *api.Cluster) []string {
 	case isReady:
 		return obstacles
 	case len(obstacles)+len(ofMembers) == 0:
-		return []string{"a member is still catching up"} // an older node doesn't say which
+		return []string{"a member is still catching up"} // an empty list would mean ready
 	default:
 		return append(obstacles, ofMembers...)
 	}

@@ -15,13 +15,10 @@ import (
 )
 
 // fetchHistoryStart returns the time at which a job's stored run history begins. If job is "", it covers all jobs. It
-// returns 0 if there is no history, or if the node is too old to report the time.
+// returns 0 if there is no history.
 func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
 	// The time comes with every count of runs. Count those in a rare state, so that the node has little to do.
 	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": model.RunClaimed.String()}))
-	if isNotFound(err) {
-		return 0, nil
-	}
 	return counts.HistoryFrom, err
 }
 
@@ -103,8 +100,7 @@ func (c *cli) warnIfHistoryIncomplete(from api.Time, shorterJobs int) {
 	}
 }
 
-// describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil, because
-// older nodes send no trend.
+// describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil.
 func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	switch {
 	case t == nil:

@@ -61,7 +61,7 @@ func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job
 
 // describeJobWarnings returns one line for each warning that the node found in a job's definition.
 func describeJobWarnings(ctx context.Context, cl *client.Client, job string) (lines []string) {
-	resp, _ := cl.JobWarnings(ctx, job) // ignore errors, because older nodes don't support this request
+	resp, _ := cl.JobWarnings(ctx, job) // the warnings are optional
 	for _, p := range resp.Value.Warnings {
 		lines = append(lines, p.String())
 	}

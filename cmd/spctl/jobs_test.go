@@ -12,8 +12,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// The node filters jobs by name and description, so that it need not send all of them. An older node rejects the
-// parameter, and spctl then filters the jobs itself.
 func TestJobsFilterByName(t *testing.T) {
 	n := apitest.SampleNode()
 	n.AddJob("rotate_certs", func(j *model.JobStatus) { j.Job.Description = "Renews them.\nOwner: Security" })
@@ -23,27 +21,22 @@ func TestJobsFilterByName(t *testing.T) {
 	}
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.Transport = newTestTransport()
-	for _, oldNode := range []bool{false, true} {
-		listRequests := 0
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/api/v1/jobs" {
-				listRequests++
-				if oldNode && r.URL.Query().Has("q") {
-					r.URL.RawQuery = "unknown=x"
-				}
-			}
-			proxy.ServeHTTP(w, r)
-		}))
-		for _, text := range []string{"cert", "rotate*", "owner: sec"} {
-			listRequests = 0
-			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, "jobs", text, "-o", "json")
-			if code != 0 || strings.Count(out, `"schedule":`) != 1 ||
-				!strings.Contains(out, `{"items":[{"name":"rotate_certs"`) || (listRequests != 1 && !oldNode) {
-				t.Errorf("%s, old node %v: exit %d, %d list requests; want only rotate_certs: %s%s",
-					text, oldNode, code, listRequests, out, errs)
-			}
+	listRequests := 0
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/v1/jobs" {
+			listRequests++
 		}
-		srv.Close()
+		proxy.ServeHTTP(w, r)
+	}))
+	defer srv.Close()
+
+	for _, text := range []string{"cert", "rotate*", "owner: sec"} {
+		listRequests = 0
+		code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, "jobs", text, "-o", "json")
+		if code != 0 || strings.Count(out, `"schedule":`) != 1 ||
+			!strings.Contains(out, `{"items":[{"name":"rotate_certs"`) || listRequests != 1 {
+			t.Errorf("%s: exit %d, %d list requests; want only rotate_certs: %s%s", text, code, listRequests, out, errs)
+		}
 	}
 }
 

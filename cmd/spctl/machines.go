@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"reflect"
 	"strconv"
 
@@ -78,9 +77,7 @@ func (c *cli) rankFailingMachines(
 		return err
 	}
 	query.Set("limit", strconv.Itoa(limit))
-	resp, err := withRunsInProgress(query, func(query url.Values) (client.Answer[api.MachineRanking], error) {
-		return cl.RankMachines(ctx, query)
-	})
+	resp, err := cl.RankMachines(ctx, withRunsInProgress(query))
 	if err == nil && resp.Value.Total == 0 { // the reason may be a mistyped job name
 		err = checkJobFilter(ctx, cl, f.job)
 	}

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,17 +34,10 @@ func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 // planStart asks the cluster to start a job at the given time, and prints the result.
 func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start, at time.Time) error {
 	resp, err := cl.PlanStart(ctx, req, at)
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		// The time has already been validated. If the node rejects the "at" field, it is too old to know that field.
-		rejectsAtField := slices.ContainsFunc(e.Problems, func(p model.Problem) bool { return p.Path == "/at" })
-		if rejectsAtField {
-			return newStartAtUnsupportedError()
-		}
-		if e.Code == model.CodeTimeout {
-			return e.WithHint(
-				"the start may or may not be planned; this command retries without planning it twice:\n%s",
-				idempotentStartCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
-		}
+	if e := errorWithCode(err, model.CodeTimeout); e != nil {
+		return e.WithHint(
+			"the start may or may not be planned; this command retries without planning it twice:\n%s",
+			idempotentStartCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
 	}
 
 	return printResponse(c, resp, explainJobNotFound(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
@@ -56,11 +47,6 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 			c.warnAboutUnmatchedMachines(ctx, cl, p.Job, p.Subset)
 		}
 	})
-}
-
-func newStartAtUnsupportedError() error {
-	return conflictErrorf("the node doesn't know spctl start --at yet").
-		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
 // printNewPlannedStart prints the result of "spctl start --at".
@@ -210,9 +196,6 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := firstArgOr(args, "")
 			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
-			if isNotFound(err) {
-				return newStartAtUnsupportedError() // the node is too old to have this endpoint
-			}
 
 			// If the list is empty, check that the job exists. Its name may be misspelled.
 			namesOneJob := job != "" && !model.IsPattern(job)

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -117,20 +115,6 @@ func TestStartAtRejectsInvalidRequests(t *testing.T) {
 	}
 	r.node.InjectError(model.Errorf(model.CodeTimeout, "no answer"))
 	r.record(planCommand)
-}
-
-func TestStartAtOnOldNodeSuggestsUpgrade(t *testing.T) {
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusBadRequest)
-		_, _ = w.Write([]byte(`{"status":400,"code":"invalid","detail":"the body has invalid fields",` +
-			`"errors":[{"pointer":"/at","message":"unknown key"}]}`))
-	}))
-	defer old.Close()
-	code, _, errs := runSpctl(t.Context(), apitest.New(), old.URL, nil, "start", "deploy", "--at", "02:00")
-	if code != exitConflict || !strings.Contains(errs, "--at") || !strings.Contains(errs, "upgrade") {
-		t.Errorf("exit %d, stderr %q; want exitConflict, --at and the advice to upgrade", code, errs)
-	}
 }
 
 func TestTokenRevokeCountsCanceledStarts(t *testing.T) {

@@ -257,7 +257,7 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, detail
 	add(term.Green, "+", settingSubjects(changes, "added")...)
 	add(term.Yellow, "~", settingSubjects(changes, "changed")...)
 	add(term.Red, "-", settingSubjects(changes, "removed")...)
-	if changes.Settings && len(changes.SettingChanges) == 0 { // an older node doesn't name them
+	if changes.Settings && len(changes.SettingChanges) == 0 { // only previews and pushes name them
 		add(term.Yellow, "~", "saltpeter_config")
 	}
 	if changes.Maintenance {

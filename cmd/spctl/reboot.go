@@ -31,12 +31,3 @@ func (c *cli) rebootingNote(r *api.Rebooting) string {
 	}
 	return "for " + c.formatElapsed(r.Since, 0) + ": " + r.Text()
 }
-
-// rebootWarning says which reboots a start of j can lead to, or returns "".
-func rebootWarning(j *api.Job) string {
-	chain := j.Chain
-	if j.Reboot != nil && len(chain.Rebooting) == 0 { // older nodes don't send the chain
-		chain.Rebooting = []string{j.Name}
-	}
-	return chain.RebootWarning()
-}

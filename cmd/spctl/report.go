@@ -60,7 +60,7 @@ type periodReport struct {
 	Starts map[string]int `json:"starts"`
 	// HoldsBack maps each failing job to the jobs that wait for it.
 	HoldsBack map[string][]string `json:"holds_back,omitempty"`
-	// Failures groups the failed runs by job and message. It is omitted if the node is too old for that.
+	// Failures groups the failed runs by job and message.
 	Failures []api.FailedRunGroup `json:"failures,omitempty"`
 	// Problems maps each failing job to the problems that it has now, whenever they began.
 	Problems map[string][]api.JobProblem `json:"problems,omitempty"`
@@ -130,7 +130,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	})
 
 	failing, err := fetchFailingJobs(ctx, cl, group)
-	if err != nil && !isNotFound(err) { // an older node may lack the route
+	if err != nil {
 		return err
 	}
 	for i := range failing {
@@ -144,7 +144,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	}
 
 	departures, err := cl.Departures(ctx, periodQuery)
-	if err != nil && !isNotFound(err) {
+	if err != nil {
 		c.warn("can't list the machines that left jobs: " + err.Error())
 	}
 	report.Left = departures.Value.Jobs
@@ -168,10 +168,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, periodQ
 	query.Set("last_attempts", "true") // of a run that was retried, only the last attempt in the period counts
 
 	groups, err := cl.FailedRuns(ctx, query)
-	isOlderNode := isNotFound(err)
-	if isOlderNode { // an older node can only list the runs that began in the period
-		query = periodQuery
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	p.Failures = groups.Value.Groups
@@ -181,15 +178,10 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, periodQ
 		return err
 	}
 	for _, r := range runs.Items {
-		if wasRetried := r.Retry != nil && r.Retry.Next != ""; isOlderNode && wasRetried {
-			continue // an older node was not asked for "last_attempts"
-		}
-		p.Starts[r.ClassName()]++
-		switch r.ClassName() {
+		p.Starts[r.Class]++
+		switch r.Class {
 		case api.ClassRunning, api.ClassRetrying:
 			p.Running = append(p.Running, r)
-		case api.ClassOK: // listed only if the node can't count runs
-			p.OK++
 		case api.ClassFailed, api.ClassKilled:
 			p.Failed = append(p.Failed, r)
 		case api.ClassSkipped:
@@ -202,16 +194,10 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, periodQ
 
 // fetchNonOKRuns returns the unsuccessful and unfinished runs that match the query. Successful runs are only counted,
 // in p.OK, because there may be a million of them. It also sets p.Notes, p.Shorter and p.HistoryFrom.
-//
-// An older node can't count runs. With such a node, the returned list includes the successful runs too.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
-	cannotCount := isNotFound(err)
-	if cannotCount {
-		return cl.Runs(ctx, query, allListItems)
-	}
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}

@@ -35,7 +35,7 @@ func (c *cli) showFailedSection(report *periodReport) {
 		c.showFailureGroups(report.Failures)
 	}
 
-	// List the individual runs with -o wide or -o name, or if the node is too old to group them.
+	// List the individual runs with -o wide or -o name, or if there are no groups.
 	listsRuns := c.format != formatTable || len(report.Failures) == 0
 	if listsRuns && len(report.Failed) > 0 {
 		c.stdoutUnlessQuiet("\nFailed runs\n")

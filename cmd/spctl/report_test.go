@@ -3,10 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -173,25 +169,6 @@ func TestNewClusterWarnsOfNoMissingRuns(t *testing.T) {
 	if report := fetchReport(t, n, "--since", "30d"); report.HistoryFrom == 0 || !report.NothingDeleted {
 		t.Errorf("got %+v, want the history's beginning, and nothing deleted", report)
 	}
-}
-
-func TestReportListsRunsOfOlderNode(t *testing.T) {
-	n := apitest.SampleNode()
-	node, err := url.Parse(serve(t, n))
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httputil.NewSingleHostReverseProxy(node)
-	proxy.Transport = newTestTransport()
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.URL.Path = strings.Replace(r.URL.Path, "failed-runs", "unknown", 1)
-		r.URL.Path = strings.Replace(r.URL.Path, "departures", "unknown", 1)
-		r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "active_since", "unknown", 1)
-		proxy.ServeHTTP(w, r)
-	}))
-	defer older.Close()
-	_, out, errs := runSpctl(t.Context(), n, older.URL, nil, "report")
-	assertMatches(t, out+errs, "^"+failedRun)
 }
 
 func TestReportNamesKilledMachine(t *testing.T) { synctest.Test(t, testReportNamesKilledMachine) }

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/model"
 )
 
 // runFilterFlags holds the flags that filter runs. All commands that query the history share them.
@@ -68,19 +67,13 @@ func (c *cli) runFilterQuery(f runFilterFlags) (url.Values, error) {
 // sinceActiveUsage describes --since for the commands that call withRunsInProgress.
 const sinceActiveUsage = "only runs that were in progress since: 2h, 22:00, yesterday 18:00, 2026-12-24"
 
-// withRunsInProgress calls send with the query, widened to the runs that began before its period and ended in it. If
-// the node is too old for that, it calls send again with the query as it is.
-func withRunsInProgress[T any](query url.Values, send func(url.Values) (T, error)) (T, error) {
+// withRunsInProgress returns the query, widened to the runs that began before its period and ended in it.
+func withRunsInProgress(query url.Values) url.Values {
 	if !query.Has("since") {
-		return send(query)
+		return query
 	}
 	widened := maps.Clone(query)
 	widened.Del("since")
 	widened.Set("active_since", query.Get("since"))
-	result, err := send(widened)
-	// An old node names the parameter that it doesn't know only in its message.
-	if model.CodeOf(err) == model.CodeInvalid && strings.Contains(err.Error(), `"active_since"`) {
-		return send(query)
-	}
-	return result, err
+	return widened
 }

@@ -104,7 +104,7 @@ func (c *cli) addMachineColumns(t *term.Table, runs []api.Run) {
 	t.EndsWithRemarks = false
 
 	for i := range runs {
-		m := cmp.Or(runs[i].Machine, &api.Machine{}) // a page of the list from an older node has no machine
+		m := runs[i].Machine
 		t.InsertCells(i, column,
 			machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended))
 	}

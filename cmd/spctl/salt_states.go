@@ -113,9 +113,6 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 // states.
 func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run string) {
 	resp, err := cl.SaltStates(ctx, url.Values{"run": {run}, "limit": {strconv.Itoa(defaultStatesLimit)}})
-	if isNotFound(err) { // the node is too old to support Salt states
-		return
-	}
 	if err == nil && !resp.Value.Complete {
 		err = errors.New("the node could not read all output")
 	}

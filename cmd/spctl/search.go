@@ -83,12 +83,11 @@ func (c *cli) searchCommand() *cobra.Command {
 			ctx, cancel := c.longRunningContext(cmd.Context())
 			defer cancel()
 			found := false
-			end, err := withRunsInProgress(query, func(query url.Values) (api.SearchEnd, error) {
-				return cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
-					found = true
-					return printResponse(c, r, nil, func(r *api.FoundRun) {
-						c.printNameOr(r.Run.ID, func() { c.showFoundRun(r) })
-					})
+			query = withRunsInProgress(query)
+			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
+				found = true
+				return printResponse(c, r, nil, func(r *api.FoundRun) {
+					c.printNameOr(r.Run.ID, func() { c.showFoundRun(r) })
 				})
 			})
 			if err != nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,9 +28,7 @@ func (c *cli) messagesCommand() *cobra.Command {
 				return err
 			}
 			query.Set("limit", f.limitParameter())
-			messages, err := withRunsInProgress(query, func(query url.Values) (client.Answer[api.Messages], error) {
-				return cl.Messages(ctx, query)
-			})
+			messages, err := cl.Messages(ctx, withRunsInProgress(query))
 			if err := printResponse(c, messages, err, c.showMessageGroups); err != nil {
 				return err
 			}

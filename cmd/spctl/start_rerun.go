@@ -96,7 +96,7 @@ func (c *cli) selectMachinesFailedInRun(
 		}
 	}
 	hasCatchUp := detail.Value.Run.CatchUpStatus != nil || run.Cause == model.CauseCatchUp
-	if len(check.Names) > 0 || hasCatchUp { // the oldest nodes have neither, and don't know failed_of
+	if len(check.Names) > 0 || hasCatchUp { // otherwise more machines may fail after the confirmation
 		req.FailedOf = run.ID
 	}
 	return check.Warning, nil

@@ -36,7 +36,7 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	if err != nil && c.stdoutTTY {
 		return explainJobNotFound(jobCtx, cl, req.Job, err)
 	}
-	if warning := rebootWarning(&job.Value); warning != "" {
+	if warning := job.Value.Chain.RebootWarning(); warning != "" {
 		c.stderr("%s\n", term.Printable(warning))
 		hasWarning = true
 	}

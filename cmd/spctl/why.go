@@ -123,8 +123,6 @@ func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Clie
 	failedID := ""
 	if failure := findFailure(d.Job.Problems); failure != nil {
 		failedID = failure.Run
-	} else if len(d.Job.FailsOn) > 0 && d.Job.LastEnd != nil { // a node runs an older version
-		failedID = d.Job.LastEnd.ID
 	}
 	if shown := d.describedRun(); failedID != "" && (shown == nil || shown.ID != failedID) {
 		detail, err := cl.RunGroups(ctx, failedID)

@@ -84,7 +84,7 @@ func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	if slices.ContainsFunc(detail.Groups, hasRunBefore) {
 		return []string{"before you run it again, see how it ended in the job's log on each machine (wrapper_logdir)"}
 	}
-	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
+	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // nil if there is nothing to repeat
 	hasNewerRuns := check.Warning != ""              // the warning describes later runs on the same machines
 	if hasNewerRuns {
 		lines = append(lines, check.Warning)

@@ -69,7 +69,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	}
 	advice := chooseNextStep(ctx, cl, diag)
 	lines = append(lines, advice...)
-	if warning := rebootWarning(j); warning != "" && strings.Contains(strings.Join(advice, " "), "spctl start ") {
+	warning := j.Chain.RebootWarning()
+	if warning != "" && strings.Contains(strings.Join(advice, " "), "spctl start ") {
 		lines = append(lines, warning)
 	}
 
