@@ -41,7 +41,7 @@ func (a *App) launcherFor(settings *model.Settings) scheduler.Launcher {
 func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(standby.StandbyListUpdate)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
 		update, err := peer.Ask[standby.StandbyListUpdate](ctx, a.peers, m.ID, peer.ListStandbys, nil)
-		if err == nil { // older versions don't support this request
+		if err == nil {
 			onUpdate(update)
 		}
 		return struct{}{}, false // AskAll has nothing to collect, because onUpdate got the response

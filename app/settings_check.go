@@ -35,7 +35,7 @@ func (a *App) checkSettingsOnNodes(ctx context.Context, s *model.Settings) (all 
 		if !hasAnswered {
 			all = append(all, model.Problem{
 				File: "node " + a.roster.NameOf(m.ID), Level: config.LevelNote,
-				Message: "has not checked the paths and addresses: it doesn't answer, or has an older version",
+				Message: "has not checked the paths and addresses: it doesn't answer",
 			})
 		}
 	}

@@ -227,9 +227,6 @@ func (n *Node) addressEvidenceFrom(poll addressApprovalPoll) (evidence addressEv
 		switch {
 		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
 			evidence.reachedAtConfiguredAddr = true
-		case resp.isFromOlderVersion() && n.addrState.reachedByPeer.Load():
-			// Older versions dial only the configured address, so that is where this node was reached.
-			evidence.reachedAtConfiguredAddr = true
 		case status == AddressFree:
 			evidence.voterHasOtherAddr = true
 			// Trust the voter's record, unless this node's log is newer.
@@ -278,8 +275,6 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 		switch {
 		case !responded:
 			problems = append(problems, n.displayName(m.ID)+" does not answer")
-		case resp.isFromOlderVersion():
-			problems = append(problems, n.displayName(m.ID)+" runs an older version, which can't confirm it")
 		case !resp.approvesAddress():
 			problems = append(problems, resp.Reason)
 		}

@@ -177,14 +177,14 @@ func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (comm
 		commitIndex = max(commitIndex, resp.Commit)
 	}
 
-	// Assume that a voter has the entry if it did not respond, or if its version does not report its last index.
+	// Assume that a voter has the entry if it did not respond.
 	unresponsiveVoters := p.voters - 1 - len(p.responses)
 	logsWithEntry := unresponsiveVoters
 	if ownLastIndex >= commitIndex {
 		logsWithEntry++
 	}
 	for _, resp := range p.responses {
-		if resp.Last >= commitIndex || resp.isFromOlderVersion() {
+		if resp.Last >= commitIndex {
 			logsWithEntry++
 		}
 	}

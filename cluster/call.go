@@ -202,11 +202,9 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 	case frameLogPosition:
 		payload := binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm())
 		payload = binary.BigEndian.AppendUint64(payload, n.raft.LastIndex())
-		if f.kind == kindWithWriteTime {
-			payload = binary.AppendVarint(payload, int64(n.store.medianWriteTime()))
-			if isOwn, _ := n.shortage.status(); isOwn {
-				payload = append(payload, 1)
-			}
+		payload = binary.AppendVarint(payload, int64(n.store.medianWriteTime()))
+		if isOwn, _ := n.shortage.status(); isOwn {
+			payload = append(payload, 1)
 		}
 		return payload, nil
 	case framePeerCall:

@@ -42,7 +42,7 @@ const (
 	frameJoin
 )
 
-// kindWithWriteTime is the kind of a frameLogPosition that also asks for the time of a write. Old nodes ignore it.
+// kindWithWriteTime is the kind of every frameLogPosition. Without it, release d37ddb10 omits the time of a write.
 const kindWithWriteTime = 1
 
 const (

@@ -101,10 +101,6 @@ type JoinResponse struct {
 // approvesAddress reports whether r, the response to an address check, approves the sender's address.
 func (r JoinResponse) approvesAddress() bool { return r.Place != "" }
 
-// isFromOlderVersion reports whether the responder runs a version of Saltpeter that can't check addresses.
-// Such versions don't send Instance.
-func (r JoinResponse) isFromOlderVersion() bool { return r.Instance == "" }
-
 // joinTimeout limits one join request, including the time to forward it to the leader.
 const joinTimeout = 10 * time.Second
 

@@ -105,7 +105,7 @@ func (n *Node) hasOtherEntryInSameTerm(entry *raft.Log) bool {
 }
 
 // previousTimePrefix starts the Leader field of a request that holds the time of its previous entry. Raft reads that
-// deprecated field only if the header has no address, so older nodes ignore the time.
+// deprecated field only if the header has no address.
 const previousTimePrefix = "previous entry at "
 
 // addPreviousTime lets the follower check the entry before the request's own, if an earlier leader has appended it.

@@ -123,7 +123,7 @@ func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool 
 	}
 }
 
-// fetchLogStatus asks m for the last index of its log, and for the time that a write takes. Old nodes omit the time.
+// fetchLogStatus asks m for the last index of its log, and for the time that a write takes.
 func (n *Node) fetchLogStatus(ctx context.Context, m Member) (lastIndex uint64, writeTime time.Duration, err error) {
 	resp, err := n.links.roundTrip(ctx, m, &frame{typ: frameLogPosition, prio: High, kind: kindWithWriteTime})
 	if err != nil {

@@ -33,7 +33,7 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 		for sleep.For(pollCtx, remotePingPollInterval) {
 			resp, err := r.roundTrip(pollCtx, &remoteRequest{Kind: kindPingReplies, PingID: id, Offset: received})
 			if err != nil {
-				return // an older node sends its replies only at the end
+				return // the response to the ping has all replies
 			}
 			receive(resp.Minions)
 		}

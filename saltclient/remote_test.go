@@ -425,7 +425,7 @@ func TestRemotePingSucceedsWithLateReply(t *testing.T) {
 }
 
 func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
-	for _, isOlderNode := range []bool{false, true} {
+	for _, pollsFail := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			master := &delayingMaster{delays: map[string]time.Duration{
 				"m1": 3 * time.Second, "m2": time.Second, "m3": 100 * time.Millisecond,
@@ -439,7 +439,7 @@ func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
 				}
 				if req.Kind == kindPing {
 					pings++
-				} else if polls++; isOlderNode {
+				} else if polls++; pollsFail {
 					const unknownKind = 200
 					request, _ = cborEncoder.Marshal(&remoteRequest{Kind: unknownKind})
 				}
@@ -451,11 +451,11 @@ func TestRemotePingReachesAndReportsEachMinionOnce(t *testing.T) {
 			err := remote.Ping(timeoutContext(t, pingTimeout), ping, func(minion string) { up = append(up, minion) })
 
 			if err != nil || pings != 1 || !slices.Equal(up, []string{"m3", "m2", "m1"}) {
-				t.Errorf("older node: %t: up = %v, %v after %d pings, want three minions, each once, after one ping",
-					isOlderNode, up, err, pings)
+				t.Errorf("polls fail: %t: up = %v, %v after %d pings, want three minions, each once, after one ping",
+					pollsFail, up, err, pings)
 			}
-			if isOlderNode && polls != 1 {
-				t.Errorf("an older node was polled %d times, want once", polls)
+			if pollsFail && polls != 1 {
+				t.Errorf("got %d failing polls, want one", polls)
 			}
 		})
 	}

@@ -87,7 +87,7 @@ type fakeNode struct {
 	ignoreStarts      bool          // start requests get no response
 	heartbeatInterval time.Duration // as announced by the wrapper's last heartbeat
 	urls              string        // the gateway list that it reports
-	noStandby         bool          // acts like an old version without standby wrappers
+	noStandby         bool          // has standby wrappers turned off
 	stay              bool          // asks standby wrappers to stay
 	handoverSpread    time.Duration
 	window            uint64      // for the challenge

@@ -19,7 +19,7 @@ import (
 // beginHandshake introduces the wrapper to the gateway on a new connection. It sends a hello message if the wrapper may
 // still need permission to start a command. Otherwise it asks to resume each unfinished run.
 func (s *Session) beginHandshake(l *gatewayLink) {
-	// A standby wrapper is started ahead of time and waits for launches. Older gateways don't support that.
+	// A standby wrapper is started ahead of time and waits for launches. A gateway may have that turned off.
 	isStandby := s.standby != nil
 	gatewaySupportsStandby := l.challenge.Waits
 	if !s.helloRejected && s.needsHelloMessage() && (!isStandby || gatewaySupportsStandby) {

@@ -209,7 +209,7 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 		run.nextRequestAt = s.now.Add(time.Second)
 	case s.helloRejected || s.standby != nil:
 		// The run was never granted, and the wrapper can't ask for a grant on this connection. Either its hello message
-		// was rejected, or the gateway doesn't support standby wrappers.
+		// was rejected, or the gateway doesn't accept standby wrappers.
 		run.finish()
 	default:
 		// The run has not been granted yet, so ask again now.

@@ -23,7 +23,7 @@ func (l *fakeLink) handleWait(msg *wire.Message) func() {
 		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Text: reason, Final: true}) }
 	}
 	if node.noStandby {
-		node.state.addViolation("an old node is told of waiting")
+		node.state.addViolation("a node without standby wrappers got a wait message")
 	}
 	l.helloAccepted = true
 	node.standbyLinks = slices.DeleteFunc(node.standbyLinks, func(other *fakeLink) bool { return other == l })
@@ -285,9 +285,9 @@ func TestStandbyExitConditions(t *testing.T) {
 	}
 }
 
-// A standby wrapper may have to resume a run on a node that is too old to support standby wrappers. The run must still
-// finish there.
-func TestStandbyResumesOnOldNode(t *testing.T) {
+// A standby wrapper may have to resume a run on a node that has standby wrappers turned off. The run must still finish
+// there.
+func TestStandbyResumesOnNodeWithoutStandbys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := newStandbyFixture(t, 2, printThenExit("hello", 8*time.Second, 3))
 		f.withLock(func() { f.node("b").noStandby = true })

@@ -11,8 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// ReloadRequest asks the leader to reread its configuration files, on behalf of a user. Older versions send only the
-// Actor.
+// ReloadRequest asks the leader to reread its configuration files, on behalf of a user.
 type ReloadRequest struct {
 	model.Actor
 	Force  bool `cbor:",omitempty"` // activate the files even if they may be outdated

@@ -379,7 +379,7 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	if leaderZones != "" && nodeZones != leaderZones {
 		f.Add(api.LevelWarn, "zones", node,
 			"finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
-			"uses time zone data from %s, but the leader's is from %s", cmp.Or(nodeZones, "its host"), leaderZones)
+			"uses time zone data from %s, but the leader's is from %s", nodeZones, leaderZones)
 	}
 }
 

@@ -81,8 +81,6 @@ func TestCheckCluster(t *testing.T) {
 		"other zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Zones: "2024a"} },
 			api.LevelWarn,
 			"zones/n2/from 2024a, but the leader's is from 2025c"},
-		"host's zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{} }, api.LevelWarn,
-			"zones/n3/from its host"},
 		"faults": {func(_ *api.Cluster, r map[string]HostReport) {
 			r["n1"] = HostReport{Faults: []string{"store failed"}}
 		}, api.LevelFail, "node/n1/store failed"},

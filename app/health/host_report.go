@@ -23,7 +23,7 @@ type HostReport struct {
 	Leads *LeaderStats `cbor:"7,keyasint,omitempty"`
 	// Damaged says why the node can't read a file that it has neither replaced nor given up.
 	Damaged string `cbor:"8,keyasint,omitempty"`
-	// Zones is the version of the node's time zone data. It is empty on older nodes, which use their host's data.
+	// Zones is the version of the node's time zone data.
 	Zones string `cbor:"9,keyasint,omitempty"`
 
 	// Trip is the longest round trip to another node, in milliseconds.

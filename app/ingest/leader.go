@@ -96,13 +96,7 @@ func (l *Leader) Hello(ctx context.Context, info model.WrapperInfo) ([]model.Lau
 			continue
 		}
 
-		// The job's splay gives each machine a delay. The wrapper waits for it, unless the launch already did.
-		var delay time.Duration
-		waitedBeforeLaunch := run.Splay != nil
-		if !waitedBeforeLaunch {
-			remaining := l.remainingDelaySinceLaunch(&target, job.SplayDelay(target.Machine))
-			delay = max(remaining, 0)
-		}
+		delay := l.remainingSplayDelay(run, job, &target)
 		runs = append(runs, model.LaunchedRun{
 			Ref:          target.Ref,
 			Run:          run.ID,
@@ -160,10 +154,11 @@ func (l *Leader) Start(ctx context.Context, req model.GrantRequest) (model.Grant
 }
 
 // recordStartRequest records that the wrapper has contacted the leader, if it belongs to the target that it asks for.
-// If the wrapper is too early because of the job's splay, the result is how long it must wait.
+// A wrapper waits for the job's splay by itself. If it is too early anyway, the result is how long it must wait.
 func (l *Leader) recordStartRequest(req *model.GrantRequest) (delay time.Duration) {
 	wrapper := &req.Sight // the wrapper that is asking
-	target, ok := l.options.State.View().Target(req.Ref)
+	view := l.options.State.View()
+	target, ok := view.Target(req.Ref)
 	if !ok || target.Launch != wrapper.Launch || target.Machine != wrapper.Machine {
 		return 0
 	}
@@ -174,7 +169,23 @@ func (l *Leader) recordStartRequest(req *model.GrantRequest) (delay time.Duratio
 	if awaitsGrant || target.Nonce == req.Nonce {
 		l.options.Scheduler.Contact(req.Ref)
 	}
-	return l.remainingSplayDelay(&target)
+
+	run, job, ok := lookupRunAndJob(view, req.Ref)
+	if !ok || !awaitsGrant {
+		return 0
+	}
+	return l.remainingSplayDelay(run, job, &target)
+}
+
+// remainingSplayDelay returns how much is left of the delay that the job's splay gives a machine after its launch.
+func (l *Leader) remainingSplayDelay(run *model.Run, job *model.Job, target *model.Target) time.Duration {
+	waitedBeforeLaunch := run.Splay != nil
+	if job.Splay == 0 || waitedBeforeLaunch {
+		return 0
+	}
+	nowMillis := l.options.Committer.WrapperEnvelope().Millis
+	elapsedMillis := max(nowMillis-target.LaunchedMillis, 0) // the clock may have been set back
+	return max(job.SplayDelay(target.Machine)-time.Duration(elapsedMillis)*time.Millisecond, 0)
 }
 
 // lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If

@@ -10,8 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/model"
 )
 
-// Hello returns the machine's splay delay. An older wrapper that requests a grant immediately is delayed, but never for
-// longer than it keeps retrying.
+// Hello returns the machine's splay delay. A wrapper that requests a grant immediately must wait just as long.
 func TestSplayDelaysGrant(t *testing.T) {
 	for _, splay := range []time.Duration{10 * time.Minute, 6 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -35,8 +34,8 @@ func TestSplayDelaysGrant(t *testing.T) {
 				Sight: info, Ref: model.TargetRef{Run: 1}, Nonce: model.Nonce{1}, Ask: 1,
 			}
 			early, err := leader.Start(t.Context(), req)
-			if err != nil || early.Granted || early.After <= 0 || early.After > min(runs[0].After, maxOldWrapperDelay) {
-				t.Fatalf("early Start = %+v, %v, want no grant and a bounded delay", early, err)
+			if err != nil || early.Granted || early.After != runs[0].After {
+				t.Fatalf("early Start = %+v, %v, want no grant and the same delay", early, err)
 			}
 			time.Sleep(early.After + time.Millisecond)
 			if got, err := leader.Start(t.Context(), req); err != nil || !got.Granted {

@@ -38,7 +38,7 @@ func (c *Connections) MatchJob(ctx context.Context, job *model.Job, shouldPing b
 	if c.opts.Term() == 0 && c.Client.Judged(job) && c.opts.Cluster.Status().LeaderID != "" {
 		matched, err := peer.AskLeader[api.Matched](
 			cluster.WithLeaderWait(ctx, time.Second), c.opts.Peers, peer.MatchJob, matchRequest{job, shouldPing})
-		// An older leader doesn't know the request.
+		// If the leader can't be reached, this node's own masters must do.
 		if _, isAnswer := errors.AsType[*model.Error](err); err == nil || isAnswer {
 			return matched, err
 		}

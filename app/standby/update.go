@@ -49,6 +49,6 @@ type Dispatch struct {
 	Run     model.LaunchedRun `cbor:"2,keyasint"` // the same for all wrappers, except for Ref.Target
 	IDs     []uint64          `cbor:"3,keyasint"`
 	Targets []uint32          `cbor:"4,keyasint"`
-	// RenewIDs lists wrappers that get no launch yet, but must restart their idle timeout. Older nodes ignore it.
+	// RenewIDs lists wrappers that get no launch yet, but must restart their idle timeout.
 	RenewIDs []uint64 `cbor:"5,keyasint,omitempty"`
 }

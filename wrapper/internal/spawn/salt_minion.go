@@ -21,7 +21,7 @@ type SaltMinion struct {
 	SudoUser    string   // the minion's setting sudo_user
 }
 
-// FindSaltMinion returns the minion that the environment describes. Older nodes and Salt modules don't describe it. The
+// FindSaltMinion returns the minion that the environment describes. Older Salt modules don't describe it. The
 // configuration directory is then guessed from keyPath, and salt-call's minion ID confirms the guess.
 func FindSaltMinion(machine, keyPath string) SaltMinion {
 	configDir := os.Getenv(wire.MinionConfigDirEnv)
