@@ -55,6 +55,7 @@ var unsetOnPurpose = map[string]string{
 	"cluster.Config.WrapLogStore":    "for tests",
 	"cluster.Config.WrapStableStore": "for tests",
 	"fsm.Options.PackAtOnce":         "for tests",
+	"local.Launcher.BasicLauncher":   "has no fields",
 	"member.Membership.Standing":     "state, not an option",
 	"outlog.Options.MaxOpenFiles":    "has a default",
 	"outlog.Options.SegmentBytes":    "has a default",

@@ -26,8 +26,8 @@ const (
 	maxDeclinePollInterval = 4 * time.Second
 )
 
-// DisputeSettler is the part of a [Launcher] that decides when the copies of a machine's data disagree about a
-// job's targets. Its contexts must last as long as the leader's term, because other callers share the work.
+// DisputeSettler is the part of a [Launcher] that makes a ruling if the copies of a machine's data disagree about
+// a job's targets. Its contexts must last as long as the leader's term, because other callers share the work.
 type DisputeSettler interface {
 	// TargetsMinionData reports whether the job's targets depend on such data. The other methods require that.
 	TargetsMinionData(job *model.Job) bool
