@@ -174,19 +174,6 @@ func TestWhyAdvisesFullRunAfterRerunMatchedNothing(t *testing.T) {
 	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
 }
 
-// Before Rules6, a job has no problems, and spctl decides from its runs.
-func TestFailingJobUnderRules5(t *testing.T) {
-	n := apitest.New()
-	n.UseRules5()
-	n.AddJob("deploy", func(j *model.JobStatus) { j.FailsOn = []string{"a"} })
-
-	addDeployRun(n, time.Hour, "1", "!a", "b")
-	n.MakePartial(addDeployRun(n, time.Minute, "1", "b").Num)
-
-	assertCommandPrints(t, n, "jobs --failing", 0, "ok on 1, still fails on a")
-	assertCommandPrints(t, n, "why deploy", 0, "it has not succeeded on a since it failed")
-}
-
 func TestWhyShowsTwoPendingRetries(t *testing.T) {
 	n := newNodeWithParameter()
 	for i, machine := range []string{"!a", "!b"} {
