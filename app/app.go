@@ -90,6 +90,8 @@ type App struct {
 
 	// caughtUp is set once this node has applied all entries that were committed before it started.
 	caughtUp atomic.Bool
+	// minimumRulesActive is closed once this node has applied the state machine's minimum rules.
+	minimumRulesActive chan struct{}
 
 	// Components that are active only while this node is the leader.
 	leaderTerm      atomic.Uint64            // the term in which this node leads, or 0
@@ -132,6 +134,8 @@ func New(opts Options) (*App, error) {
 		registry:     prometheus.NewRegistry(),
 		startedAt:    time.Now(),
 		raftFailed:   make(chan error, 1),
+
+		minimumRulesActive: make(chan struct{}),
 	}
 	a.settings.changed = make(chan struct{}, 1)
 	a.log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
@@ -173,6 +177,7 @@ func (a *App) Run(ctx context.Context) error {
 	// These components run on every node, even on one that is waiting to join or has been removed.
 	start(a.waitForStateMachineHalt)
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
+	start(a.watchMinimumRules)
 	start(a.files.Run)
 	start(a.watchSettings)
 	g.Go(func() error { return a.files.ReloadOnRequest(ctx, a.opts.Reload) })
@@ -245,9 +250,9 @@ func (a *App) checkKeyFile(ctx context.Context) error {
 }
 
 // waitForBarrier waits until this node has applied all log entries that were acknowledged before the call. If there is
-// no leader, it waits for one as long as ctx allows.
+// no leader, it waits for one as long as ctx allows, but only briefly while the minimum rules are missing.
 func (a *App) waitForBarrier(ctx context.Context) error {
-	_, err := a.node.Barrier(ctx)
+	_, err := minimumRulesCluster{a.node, a.waitForMinimumRules}.Barrier(ctx)
 	return err
 }
 

@@ -60,5 +60,8 @@ func (a *App) handleLeaderRequest(ctx context.Context, kind byte, req any) (any,
 		// A recovery from a lost majority is about to change the state, so responses based on it would be wrong.
 		return nil, cluster.ErrNotLeader
 	}
+	if err := a.waitForMinimumRules(ctx); err != nil {
+		return nil, err
+	}
 	return a.handlers.ServeLeader(ctx, kind, req)
 }

@@ -31,6 +31,9 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	a.leaderTerm.Store(term)
 	defer a.leaderTerm.Store(0)
 
+	if err := a.activateMinimumRules(ctx, leadership); err != nil {
+		return ignoreLeadershipLoss(ctx, err)
+	}
 	// A leader with a wrong clock would start jobs at the wrong time. Check the clock before the scheduler starts.
 	if a.clocks.TransferIfSkewed(ctx) {
 		<-ctx.Done()

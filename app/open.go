@@ -269,7 +269,7 @@ func (a *App) openCluster() (err error) {
 // createPeerComponents creates the components that talk to other nodes and fetch the data that this node is missing.
 func (a *App) createPeerComponents() error {
 	nodeCfg := &a.opts.Node
-	a.peers = peer.NewClient(a.node, a.membership.CheckWorking)
+	a.peers = peer.NewClient(minimumRulesCluster{a.node, a.waitForMinimumRules}, a.membership.CheckWorking)
 	a.healthReports = health.NewNodeReportExchange(a.peers, a.node, a.wallClock)
 
 	// Stored output.
@@ -296,8 +296,9 @@ func (a *App) createPeerComponents() error {
 
 	a.announcer = &member.Announcer{
 		Roster: a.roster,
-		Peers:  a.peers,
-		Log:    a.log,
+		// A leader of the previous release activates the minimum rules only after all members have announced themselves.
+		Peers: peer.NewClient(a.node, a.membership.CheckWorking),
+		Log:   a.log,
 		Facts: func() member.NodeInfo {
 			return member.NodeInfo{
 				Gateway: a.gateways.Own,

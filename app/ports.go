@@ -175,7 +175,7 @@ func (a *App) openGateway() error {
 		Node:       a.opts.Node.Name,
 		TLS:        tlsConfig,
 		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills},
-		Contact:    a.node.UsableLeaderContact,
+		Contact:    a.leaderContactForWrappers,
 		Tokens:     a.launchKeys,
 		Identity:   a.newIdentityVerifier(),
 		KeyMark:    a.salt.Client.KeyFingerprint,

@@ -95,6 +95,9 @@ func (a *App) faults() (faults []string) {
 	if err := a.node.Status().Err; err != nil {
 		faults = append(faults, err.Error())
 	}
+	if !a.hasMinimumRules() && a.node.LeaderID() != "" && a.state.View().Revision().Number > 0 {
+		faults = append(faults, "its data is still in the form of an older release: upgrade all other nodes")
+	}
 	faults = append(faults, a.clockFaults()...)
 	if problem := a.diskGuard.Problem(); problem != "" {
 		faults = append(faults, problem)

@@ -589,7 +589,9 @@ func TestUpgradeKeepsMarkUntilAnotherSaltStateFails(t *testing.T) {
 				h.apply(&Rules6{})
 			}
 
-			h.apply(h.store.NewRules7())
+			for _, command := range h.store.CommandsForMinimumRules() {
+				h.apply(command)
+			}
 			h.failWithOutput(test.output)
 
 			h.assertReports(test.want...)

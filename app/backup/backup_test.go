@@ -96,7 +96,7 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	n.setPeerVersion(int(fsm.BaseCode))
+	n.setPeerVersion(int(fsm.MinimumCode))
 	index := n.AppliedIndex()
 	for _, dryRun := range []bool{true, false} {
 		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()),

@@ -64,18 +64,21 @@ func (info VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
 	}
 }
 
+// requiredCode returns the highest command code that every member must support already.
+func (c *Committer) requiredCode() fsm.Code { return max(c.view().HighestUsedCode(), fsm.MinimumCode) }
+
 // CheckVersion returns the reason why a node with the given version can't become a member, or "" if it can.
 func (c *Committer) CheckVersion(info VersionInfo) (reason string) {
 	// The node would halt at the first command in the Raft log that it does not support.
-	highestUsed := c.view().HighestUsedCode()
-	if info.Knows.Supports(highestUsed) {
+	required := c.requiredCode()
+	if info.Knows.Supports(required) {
 		return ""
 	}
 	highestSupported := max(info.Knows.Commands, int(fsm.BaseCode)) // every version supports BaseCode
 	return fmt.Sprintf(
 		"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
-			"but the log contains code %d; upgrade it to version %s or newer",
-		cmp.Or(info.Version, "unknown"), highestSupported, highestUsed, buildinfo.Version())
+			"but the cluster needs code %d; upgrade it to version %s or newer",
+		cmp.Or(info.Version, "unknown"), highestSupported, required, buildinfo.Version())
 }
 
 // proposeIfAllMembersSupport commits a command of a type that this cluster has never used. It fails unless all members
@@ -85,40 +88,16 @@ func (c *Committer) CheckVersion(info VersionInfo) (reason string) {
 func (c *Committer) proposeIfAllMembersSupport(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
-	// A build can be restricted to fewer commands than its source defines.
-	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
-		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
-	}
-	// Rules7 carries data, so later rules must not skip it.
-	if cmd.Code() > fsm.CodeRules7 && !c.view().RulesActive(fsm.CodeRules7) {
-		if _, err := c.proposeIfAllMembersSupport(ctx, prio, env, &fsm.Rules7{}); err != nil {
-			return nil, err
-		}
-	}
-	if cmd.Code() == fsm.CodeRules7 {
-		cmd = c.Roster.State.NewRules7()
-	}
 	// HoldMembers keeps the list of members from changing until the callback returns.
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
-		result, err = c.ProposeWithMembers(ctx, members, prio, env, cmd)
+		err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code()))
+		if err != nil {
+			return err
+		}
+		result, err = c.proposeWithRetry(ctx, prio, env, cmd)
 		return err
 	})
 	return result, err
-}
-
-// ProposeWithMembers is like [Committer.Propose], but for use inside a Members.HoldMembers callback. Pass it the list
-// of members that the callback received.
-func (c *Committer) ProposeWithMembers(
-	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
-) (any, error) {
-	isFirstUse := cmd.Code() > c.view().HighestUsedCode()
-	if isFirstUse {
-		err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code()))
-		if err != nil {
-			return nil, err
-		}
-	}
-	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
 // CheckMembersSupport checks that all other cluster members support the given command code. It looks up their versions
@@ -126,6 +105,9 @@ func (c *Committer) ProposeWithMembers(
 func CheckMembersSupport(
 	members []cluster.Member, records []fsm.NodeRecord, ownID string, code fsm.Code, featureName string,
 ) error {
+	if code <= fsm.MinimumCode {
+		return nil // a member with an older record is down, and must be upgraded before it returns
+	}
 	for _, m := range members {
 		// A member without a record has not published its version. Assume that it runs the oldest one.
 		record := fsm.NodeRecord{Name: m.ID}

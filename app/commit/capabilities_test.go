@@ -13,7 +13,7 @@ import (
 
 func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 	members := []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}}
-	next := int(fsm.BaseCode) + 1
+	next := int(fsm.MinimumCode) + 1
 	record := func(id, name string, commands int) fsm.NodeRecord {
 		return fsm.NodeRecord{ID: id, Name: name, Version: "1." + id, Commands: commands, Envelope: 1, Snapshot: 1}
 	}
@@ -57,7 +57,7 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	message := newNodeTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error()
+	message := newNodeTooOldError("sp-3", "1.3.2", CommandName(fsm.CodeRules10)).Error()
 	if !strings.Contains(string(page), message) {
 		t.Errorf("docs/upgrade.md lacks: %s", message)
 	}

@@ -52,10 +52,8 @@ func (c *Committer) Propose(
 		return nil, err
 	}
 
-	// Each command type has a code, and newer types have higher codes. Every version supports the codes up to
-	// fsm.BaseCode. A higher one needs a check before its first use.
-	needsSupportCheck := cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode()
-	if needsSupportCheck {
+	// Newer types of commands have higher codes, and need a check before their first use.
+	if cmd.Code() > c.requiredCode() {
 		return c.proposeIfAllMembersSupport(ctx, prio, env, cmd)
 	}
 	return c.proposeWithRetry(ctx, prio, env, cmd)

@@ -16,7 +16,7 @@ import (
 
 // All members must apply the Raft log in the same way, even during a rolling upgrade. The state machine's behavior
 // therefore has numbered versions, called rules, and the cluster switches to a newer one by committing a command such
-// as fsm.Rules3. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
+// as fsm.Rules10. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
 // the feature. The functions in this file upgrade the rules before such a field is used.
 
 // upgradeFSMRulesIfNeeded upgrades the state machine's rules to a version that supports every field that is set in the
@@ -24,7 +24,7 @@ import (
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
 	needed := fsm.Code(newest)
-	if needed <= c.view().HighestUsedCode() { // the cluster has already applied a command that is at least as new
+	if needed <= c.requiredCode() {
 		return nil
 	}
 	// The proposal checks the members too, but its error would name the upgrade command instead of the feature.
@@ -69,9 +69,6 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	for _, rules := range slices.Backward(fsm.AllRules()) {
 		if view.RulesActive(rules.Code()) {
 			return nil
-		}
-		if !fsm.LocalCapabilities().Supports(rules.Code()) {
-			continue
 		}
 		const featureName = "" // the error is not shown
 		if CheckMembersSupport(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), featureName) != nil {

@@ -106,11 +106,10 @@ func (a *Admitter) countVoters() int {
 	return len(slices.DeleteFunc(a.Node.Members(), func(m cluster.Member) bool { return !m.Voter }))
 }
 
-// RecordVoters commits the number of voters, if it has changed and the rules allow that.
+// RecordVoters commits the number of voters, if it has changed.
 func (a *Admitter) RecordVoters(ctx context.Context, env fsm.Envelope) error {
-	view := a.Roster.State.View()
 	count := a.countVoters()
-	if recorded, _ := view.Voters(); recorded == count || !view.RulesActive(fsm.CodeRules9) {
+	if recorded, _ := a.Roster.State.View().Voters(); recorded == count {
 		return nil
 	}
 	_, err := a.Committer.Propose(ctx, cluster.Normal, env, &fsm.SetVoters{Count: count})
@@ -154,33 +153,22 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 
 // ForgetFormerMembers deletes removed and rejected nodes from the replicated state. This includes nodes whose removal
 // was interrupted by a crash.
-//
-// It does nothing until every member runs a version that supports the deletion.
 func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
-		return nil
-	}
-	if !fsm.LocalCapabilities().Supports(fsm.CodeForgetNode) {
 		return nil
 	}
 
 	// Block membership changes meanwhile. A joining node gets its record just before it becomes a member, and that
 	// record must not be deleted.
-	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
+	return a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
 		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
-			_, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id})
-			if err != nil {
+			if _, err := a.Committer.Propose(ctx, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
 				return err
 			}
 			a.Log.Info("removed the record of a former member", "node", id)
 		}
 		return nil
 	})
-	if errors.Is(err, commit.ErrTooOld) {
-		a.Log.Debug("can't remove the records of former members yet", "err", err)
-		return nil
-	}
-	return err
 }
 
 // nonMemberIDs returns the IDs that occur in nodes but not in members.

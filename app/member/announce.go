@@ -47,11 +47,10 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	self.Files = facts.Files
 	self.Salt = facts.Salt
 
-	// An older leader would drop this field. The stored record would then never match, and Run would send it forever.
-	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {
+	// A leader of the previous release refuses these fields until it knows every member's version, which this record
+	// announces.
+	if a.Roster.State.View().HasMinimumRules() {
 		self.FilesOver = facts.Over
-	}
-	if a.Roster.State.View().RulesActive(fsm.CodeRules8) {
 		self.Host, _ = os.Hostname() // without it, only the node's name identifies its host
 	}
 

@@ -3,6 +3,10 @@ package member
 import (
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/fsm"
 )
 
 // The log index that a node announces is at least an hour old.
@@ -22,5 +26,25 @@ func TestAgedIndexTracker(t *testing.T) {
 		if got := tracker.update(start.Add(step.after), step.applied); got != step.want {
 			t.Errorf("after %s: %d, want %d", step.after, got, step.want)
 		}
+	}
+}
+
+// In a new cluster, a leader of the previous release would refuse the record, and so never learn the node's version.
+func TestOwnRecordOmitsNewerFieldsWithoutMinimumRules(t *testing.T) {
+	store := apptest.NewStoreWithRules(t, fsm.BaseCode)
+	announcer := &Announcer{
+		Roster: commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
+		Facts:  func() NodeInfo { return NodeInfo{Over: "digest"} },
+	}
+
+	before := announcer.OwnRecord()
+	store.MustApply(&fsm.Rules9{})
+	after := announcer.OwnRecord()
+
+	if before.FilesOver != "" || before.Host != "" || !before.Capabilities().Supports(fsm.MinimumCode) {
+		t.Errorf("record before the rules = %+v, want the version, but neither FilesOver nor Host", before)
+	}
+	if after.FilesOver != "digest" || after.Host == "" {
+		t.Errorf("record after the rules = %+v, want FilesOver and Host", after)
 	}
 }

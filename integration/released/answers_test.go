@@ -31,7 +31,7 @@ func (c *testCluster) assertAnswers(answers []Answer, growingPaths ...string) {
 		if strings.Contains(answer.Path, "?") {
 			path = answer.Path + "&consistency=stale"
 		}
-		for number := 1; number <= NodeCount; number++ {
+		for _, number := range c.numbers {
 			got := c.request(number, http.MethodGet, path, nil)
 			mayGrow := slices.Contains(growingPaths, answer.Path)
 			if loss := findLoss(c.decode(answer.Path, answer.Body), c.decode(answer.Path, got), mayGrow); loss != "" {

@@ -27,26 +27,42 @@ import (
 
 // testCluster is three of today's nodes in a synctest bubble, with real files and a simulated network.
 type testCluster struct {
-	t      *testing.T
-	states []*fsm.Store
-	client *http.Client
-	token  string
+	t       *testing.T
+	numbers []int        // of the running nodes
+	states  []*fsm.Store // in the same order
+	client  *http.Client
+	token   string
 }
 
-// startCluster starts the nodes in dir. If isNew is true, they form a new cluster.
-func startCluster(t *testing.T, dir string, isNew bool) *testCluster {
+// clusterSetup says how a testCluster differs from the one that the release has left.
+type clusterSetup struct {
+	isNew    bool // the nodes form a new cluster
+	deadNode int  // the number of a node that doesn't start, or 0
+	// adjust changes a node's settings for Raft. It may be nil.
+	adjust func(number int, state *fsm.Store, cfg *cluster.Config)
+}
+
+// startCluster starts the nodes in dir.
+func startCluster(t *testing.T, dir string, setup clusterSetup) *testCluster {
 	network := vnet.New(1)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return network.Host("operator").Dial(ctx, addr)
 	}}
 	c := &testCluster{t: t, client: &http.Client{Transport: transport}}
 	for number := 1; number <= NodeCount; number++ {
+		if number == setup.deadNode {
+			continue
+		}
+		c.numbers = append(c.numbers, number)
 		var options app.Options
-		if isNew {
+		if setup.isNew {
 			options = app.Options{NodeID: NodeName(number), ClusterID: "5a17be7e-0000-4000-8000-000000000001"}
 			for peer := 1; peer <= NodeCount; peer++ {
 				options.Peers = append(options.Peers, cluster.Peer{ID: NodeName(peer), Addr: NodeHost(peer) + ":8890"})
 			}
+		}
+		if setup.adjust != nil {
+			options.Seams.Cluster = func(cfg *cluster.Config) { setup.adjust(number, c.states[len(c.states)-1], cfg) }
 		}
 		c.startNode(network.Host(NodeHost(number)), NodeFlags(dir, number), options)
 	}
@@ -66,7 +82,8 @@ func (c *testCluster) startNode(host *vnet.Host, flags []string, options app.Opt
 	options.Node = settings
 	options.Log = slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
 	options.Seams = app.Hooks{
-		Dial: host.Dial,
+		Cluster: options.Seams.Cluster,
+		Dial:    host.Dial,
 		Listen: func(kind, _ string) (net.Listener, error) {
 			return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[kind])
 		},
@@ -127,14 +144,15 @@ func (c *testCluster) request(number int, method, path string, body []byte) (ans
 
 func (c *testCluster) awaitHealthy() {
 	c.t.Helper()
-	await.NoError(c.t, "three healthy voters with the newest rules", func() error {
+	await.NoError(c.t, "healthy voters with the newest rules", func() error {
 		var status api.Cluster
-		answer, err := c.tryRequest(1, http.MethodGet, "cluster", nil)
+		answer, err := c.tryRequest(c.numbers[0], http.MethodGet, "cluster", nil)
 		if err != nil {
 			return err
 		}
 		hasNewestRules := c.states[0].View().RulesActive(fsm.NewestRules().Code())
-		if json.Unmarshal(answer, &status) != nil || !status.Healthy || status.Voters != NodeCount || !hasNewestRules {
+		isHealthy := json.Unmarshal(answer, &status) == nil && status.Healthy && status.Voters == len(c.numbers)
+		if !isHealthy || !hasNewestRules {
 			return fmt.Errorf("newest rules: %t, status: %s", hasNewestRules, answer)
 		}
 		return nil
@@ -148,7 +166,7 @@ func (c *testCluster) assertEqualStates() {
 	await.True(c.t, "all nodes to apply the same entries", func() bool {
 		synctest.Wait()
 		index := c.states[0].AppliedIndex()
-		return c.states[1].AppliedIndex() == index && c.states[2].AppliedIndex() == index
+		return !slices.ContainsFunc(c.states, func(s *fsm.Store) bool { return s.AppliedIndex() != index })
 	})
 
 	var hashes []string

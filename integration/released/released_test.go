@@ -20,7 +20,7 @@ import (
 
 func TestDataDirectoriesOpenWhole(t *testing.T) {
 	forEachRelease(t, time.Hour, func(t *testing.T, dir string, record *Record) {
-		c := startCluster(t, dir, false)
+		c := startCluster(t, dir, clusterSetup{})
 		c.token = record.Token
 
 		c.awaitHealthy()
@@ -42,7 +42,7 @@ func TestBackupsRestoreWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := startCluster(t, dir, true)
+		c := startCluster(t, dir, clusterSetup{isNew: true})
 		c.awaitHealthy()
 
 		c.request(2, http.MethodPut, "snapshot?foreign=true", backup)
@@ -54,26 +54,28 @@ func TestBackupsRestoreWhole(t *testing.T) {
 	})
 }
 
-// forEachRelease unpacks each archive, and runs test in a synctest bubble. The bubble's clock shows the given time
-// after the release was stopped, whatever today's date is.
 func forEachRelease(t *testing.T, age time.Duration, test func(t *testing.T, dir string, record *Record)) {
 	for _, commit := range Commits {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			dir := t.TempDir()
-			var record Record
-			err := unpack("testdata/"+commit+".tar.zst", dir)
-			text, readErr := os.ReadFile(dir + "/record.json")
-			if err := errors.Join(err, readErr, json.Unmarshal(text, &record)); err != nil {
-				t.Fatal(err)
-			}
-
-			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(time.Until(record.StoppedAt.Add(age)))
-				test(t, dir, &record)
-			})
-		})
+		t.Run(commit, func(t *testing.T) { withRelease(t, commit, age, test) })
 	}
+}
+
+// withRelease unpacks a release's archive, and runs test in a synctest bubble. The bubble's clock shows the given time
+// after the release was stopped, whatever today's date is.
+func withRelease(t *testing.T, commit string, age time.Duration, test func(t *testing.T, dir string, record *Record)) {
+	t.Parallel()
+	dir := t.TempDir()
+	var record Record
+	err := unpack("testdata/"+commit+".tar.zst", dir)
+	text, readErr := os.ReadFile(dir + "/record.json")
+	if err := errors.Join(err, readErr, json.Unmarshal(text, &record)); err != nil {
+		t.Fatal(err)
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(record.StoppedAt.Add(age)))
+		test(t, dir, &record)
+	})
 }
 
 func unpack(archive, dir string) error {
