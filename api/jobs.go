@@ -148,7 +148,7 @@ type Job struct {
 	// FailsElsewhere names the machines in FailsOn that did not fail in LastEnd. This happens when LastEnd was a rerun
 	// on only some of the failing machines.
 	FailsElsewhere []string `json:"fails_elsewhere,omitempty"`
-	// Problems lists what is wrong with the job, the worst first. It is omitted while a node runs an older version.
+	// Problems lists what is wrong with the job, the worst first.
 	Problems []JobProblem `json:"problems,omitempty"`
 	// FailuresEnded is true if the job has no open problem, although its last finished run failed.
 	FailuresEnded bool `json:"failures_ended,omitempty"`

@@ -47,7 +47,7 @@ type JobSummary struct {
 	HeldBackBy string   `json:"held_back_by,omitempty"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
-	// Problems lists what is wrong with the job, the worst first. It is omitted while a node runs an older version.
+	// Problems lists what is wrong with the job, the worst first.
 	Problems []JobProblem `json:"problems,omitempty"`
 	// FailuresEnded is true if the job has no open problem, although its last finished run failed.
 	FailuresEnded bool `json:"failures_ended,omitempty"`

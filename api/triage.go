@@ -42,7 +42,7 @@ type FailingJob struct {
 	Machines int         `json:"machines"` // number of machines on which the job still fails
 	Recent   []Start     `json:"recent"`   // the job's latest starts, oldest first
 	Known    *Known      `json:"known"`    // null unless a user marked the failure as known
-	// Problems lists what is wrong with the job, the worst first. It is omitted while a node runs an older version.
+	// Problems lists what is wrong with the job, the worst first.
 	Problems []JobProblem `json:"problems,omitempty"`
 	// HoldsBack names the jobs that have not started because this job has failed.
 	HoldsBack []string `json:"holds_back,omitempty"`

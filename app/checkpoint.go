@@ -21,9 +21,6 @@ const (
 
 // requestCheckpoint has all nodes hash their states and check their files. It reports whether they will.
 func (a *App) requestCheckpoint(ctx context.Context) bool {
-	if !a.state.View().RulesActive(fsm.CodeRules6) {
-		return false
-	}
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, model.Actor{}, &fsm.Checkpoint{})
 	return err == nil
 }

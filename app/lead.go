@@ -67,14 +67,12 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 // the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	err := a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
-		// Only the newest rules distinguish this recovery from another one.
+		// The members that held back the newest rules are gone.
 		if err := leadership.UpgradeToNewestRules(ctx); err != nil {
 			return err
 		}
-		if a.state.View().RulesActive(fsm.CodeRules8) {
-			if err := a.scheduler.SkipBeforeRecovery(ctx, leadership.Term()); err != nil {
-				a.log.Warn("record the starts that the recovery skips", "err", err)
-			}
+		if err := a.scheduler.SkipBeforeRecovery(ctx, leadership.Term()); err != nil {
+			a.log.Warn("record the starts that the recovery skips", "err", err)
 		}
 		env := leadership.Envelope()
 		env.Actor = "saltpeter recover"
@@ -115,13 +113,10 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Self:       a.announcer.OwnRecord,
 		Scheduler:  a.scheduler,
 	}
-	// Before the scheduler starts, activate any files that were edited while all nodes were down. Clusters that haven't
-	// activated Rules3 omit this step, because they can't record why the edited jobs skip their missed times.
-	if a.state.View().RulesActive(fsm.CodeRules3) {
-		filesCluster.Begins = true // the scheduler is not running yet
-		a.files.ActivateAtStartup(ctx, filesCluster)
-		filesCluster.Begins = false
-	}
+	// Before the scheduler starts, activate any files that were edited while all nodes were down.
+	filesCluster.Begins = true
+	a.files.ActivateAtStartup(ctx, filesCluster)
+	filesCluster.Begins = false
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.clusterStandbys.Lead(ctx) })

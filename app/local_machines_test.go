@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
@@ -67,9 +66,6 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		if !tc.leader().state.View().RulesActive(fsm.CodeRules2) {
-			t.Fatal("the newest rules are not active")
-		}
 		transcript := []byte("transcript")
 		for _, host := range nodeNames {
 			_, key, ok := tc.nodes[host].launchKeys.LocalMachineKey(1, "local-1")

@@ -60,7 +60,7 @@ func TestStateMetricsCollector(t *testing.T) {
 func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	const success, duration = "saltpeter_job_last_success_timestamp_seconds ", "saltpeter_job_last_duration_seconds "
 	start := time.Now().Truncate(time.Second)
-	store := apptest.NewStoreWithRules(t, fsm.CodeRules4)
+	store := apptest.NewStore(t, nil)
 	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
 	for job, code := range map[string]int{"bad": 1, "good": 0} {
 		run := store.MustApply(&fsm.StartRun{Request: model.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run
@@ -75,10 +75,6 @@ func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	noProblems := func() []model.Problem { return nil }
 	registry.MustRegister(stateMetricsCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
-	if _, ok := gatherMetrics(t, registry)[success+"bad"]; ok {
-		t.Error("the last success is exported before the cluster tracks it")
-	}
-	store.MustApply(fsm.NewestRules())
 	got := gatherMetrics(t, registry)
 	if at := time.Unix(int64(got[success+"good"]), 0); at.Before(start) || at.After(time.Now()) {
 		t.Errorf("the last success of the good job is at %s, want between %s and now", at, start)

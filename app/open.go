@@ -296,7 +296,8 @@ func (a *App) createPeerComponents() error {
 
 	a.announcer = &member.Announcer{
 		Roster: a.roster,
-		// A leader of the previous release activates the minimum rules only after all members have announced themselves.
+		// A leader of the previous release activates the minimum rules only after all members have announced
+		// themselves.
 		Peers: peer.NewClient(a.node, a.membership.CheckWorking),
 		Log:   a.log,
 		Facts: func() member.NodeInfo {

@@ -53,9 +53,6 @@ func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	isClockSuspect := len(a.clockFaults()) > 0
 	cmd := fsm.Retain{Doubt: isClockSuspect} // history does not age while the clock may be wrong
-	if !a.state.View().RulesActive(fsm.CodeRules3) {
-		return cmd // older clusters don't support limits that depend on the disks
-	}
 
 	hosts := make(map[string]health.HostReport)
 	for id, host := range a.healthReports.QueryHostReports(ctx, a.node.Members()) {
@@ -76,9 +73,7 @@ func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	}
 	r.diskLimit = calculator.NextOutputLimit(r.diskLimit)
 	cmd.Output = r.diskLimit.Bytes
-	if view.RulesActive(fsm.CodeRules5) { // older clusters don't record how the limit was determined
-		cmd.Disk = r.diskLimit
-	}
+	cmd.Disk = r.diskLimit
 
 	// Limit the change feed, which is the log of events.
 	const mayRaiseOutput = false

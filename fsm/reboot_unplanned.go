@@ -10,10 +10,6 @@ import "github.com/syscollective/saltpeter/internal/model"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether the leader may use the EndTargets command to end a run on a machine that has rebooted.
-// This is allowed only once all nodes support it.
-func (v *View) EndsRestarted() bool { return v.s.rulesActive(endsCommandsAtReboot) }
-
 // Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
 // machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
 // milliseconds, are included. Before them, it yields every run in which a lost machine holds resource slots.

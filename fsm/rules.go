@@ -205,9 +205,6 @@ func (s *state) forgetsDepartedMachines() bool { return s.rulesActive(CodeRules7
 // recordsBacklog reports whether claims can say that the nodes have too much work.
 func (s *state) recordsBacklog() bool { return s.rulesActive(CodeRules7) }
 
-// RecordsBacklog reports whether claims may have a DelayedRun or the reason SkipOverload.
-func (v *View) RecordsBacklog() bool { return v.s.recordsBacklog() }
-
 // addsChannelsToClusterAlerts reports whether the leader can name further channels for an alert about the cluster.
 func (s *state) addsChannelsToClusterAlerts() bool { return s.rulesActive(CodeRules7) }
 
@@ -250,9 +247,6 @@ func (s *state) exemptsHeldMachines() bool { return s.rulesActive(CodeRules8) }
 
 // stopsRolloutsForMaintenance reports whether a job's maintenance stops its runs that reboot machines.
 func (s *state) stopsRolloutsForMaintenance() bool { return s.rulesActive(CodeRules8) }
-
-// StopsRollouts reports whether a job's maintenance stops its runs that reboot machines.
-func (v *View) StopsRollouts() bool { return v.s.stopsRolloutsForMaintenance() }
 
 // remembersEveryUnfinishedTurn reports whether a job with "reboot" remembers a machine whichever step has failed there,
 // and picks such machines first.

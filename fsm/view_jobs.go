@@ -76,7 +76,6 @@ func (v *View) jobStatus(j *job) model.JobStatus {
 		LastSuccessMillis:  j.LastSuccessMillis,
 		LastDurationMillis: j.LastDurationMillis,
 		Trimmed:            historyAtLimit,
-		TracksProblems:     v.s.usesStarts(),
 		AwaitsRetry:        slices.ContainsFunc(j.Starts, func(st start) bool { return st.Open && !st.Running }),
 		Unsteady:           j.Reports.Pace.Unsteady(),
 	}

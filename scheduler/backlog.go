@@ -92,9 +92,6 @@ func (q *launchQueue) recordLostStart(job string) {
 // markBackloggedClaims notes in each claim whether earlier runs of its job wait in the backlog. Only allow_overlap
 // would let such runs pile up, so those claims become skips.
 func (l *leaderTermState) markBackloggedClaims(view View, claims []model.Claim) {
-	if !view.RecordsBacklog() {
-		return
-	}
 	onAllNodes := l.options.ClusterBacklog()
 	for i := range claims {
 		claim := &claims[i]

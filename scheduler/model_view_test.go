@@ -71,10 +71,6 @@ func (v modelView) Definition(d model.Digest) (*model.Job, bool) {
 	return j, ok
 }
 
-func (v modelView) EndsRestarted() bool { return true }
-
-func (v modelView) RecordsBacklog() bool { return true }
-
 func (v modelView) Doubtful(after int64, yield func(*model.Run) bool) {
 	v.model.mu.Lock()
 	var all []*model.Run

@@ -36,7 +36,7 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 	})
 }
 
-// SkipBeforeRecovery records the overdue starts of all jobs, which a recovery is about to drop. It needs Rules8.
+// SkipBeforeRecovery records the overdue starts of all jobs, which a recovery is about to drop.
 func (s *Scheduler) SkipBeforeRecovery(ctx context.Context, term uint64) error {
 	all := func(*model.Job) bool { return true }
 	return s.skipOverdueTicks(ctx, s.options.State(term), s.options.Wall(), model.SkipRecovered, all)

@@ -60,11 +60,6 @@ type View interface {
 	// one. It covers the runs that ended after the given time, in Unix milliseconds, and any run in which such a
 	// machine holds resource slots.
 	Doubtful(sinceMillis int64, yield func(*model.Run) bool)
-	// EndsRestarted reports whether the leader may mark a command as ended when the command's machine has rebooted. It
-	// returns false until every node runs a version with this feature.
-	EndsRestarted() bool
-	// RecordsBacklog reports whether claims may have a DelayedRun or the reason SkipOverload.
-	RecordsBacklog() bool
 	// Target returns the state of one machine in one run.
 	Target(ref model.TargetRef) (model.Target, bool)
 	// TargetsOf yields the run's targets in order. The from argument is the index of the first target to yield.
@@ -116,7 +111,7 @@ type ReplicatedState interface {
 	// batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
 	// ExecuteBatch is like LaunchBatch, but for a job that runs without a wrapper. It also gives the batch's machines
-	// permission to start. It fails with CodeConflict if a node in the cluster is too old to support this.
+	// permission to start.
 	ExecuteBatch(ctx context.Context, run uint64, batch int) (*model.Launch, error)
 	// Report records the progress and results of commands that run without a wrapper. The reports must use
 	// [model.WrapperlessNonce], and each target's reports must be in order.

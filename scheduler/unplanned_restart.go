@@ -107,9 +107,6 @@ func (r *rebootDetector) run(ctx context.Context) {
 		}
 
 		view := r.leader.state.View()
-		if canRecordReboots := view.EndsRestarted(); !canRecordReboots {
-			continue // some nodes may be too old
-		}
 		r.endRebootedTargets(ctx, view)
 
 		select {

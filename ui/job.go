@@ -70,8 +70,8 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 
 // isLastRunAnOpenFailure reports whether the job still fails because of the run in j.Last.
 func isLastRunAnOpenFailure(j *api.JobSummary) bool {
-	if j.Last == nil || len(j.Problems) == 0 { // there are none while a node runs an older version
-		return j.Last != nil && j.Failing
+	if j.Last == nil || len(j.Problems) == 0 {
+		return false
 	}
 	return j.Problems[0].Kind == api.JobProblemFailed && j.Problems[0].Run == j.Last.ID
 }

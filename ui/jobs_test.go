@@ -74,10 +74,6 @@ func TestMistypedMachineDoesNotMakeJobFail(t *testing.T) {
 	f.UpdateTarget(run.Num, 1, func(t *model.Target) { t.EndReason = model.ReasonNotMatched })
 
 	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
-
-	f.UseRules5()
-
-	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
 }
 
 func TestPagesCountOnlyMachinesThatStillFail(t *testing.T) {

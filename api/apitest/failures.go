@@ -35,7 +35,7 @@ type jobHealth struct {
 // derivesProblems reports whether the job's problems follow from its runs, instead of being set by the test.
 func (v *fakeStateView) derivesProblems(job string) bool {
 	j, ok := v.jobs[job]
-	return ok && !v.usesRules5 && j.Problems == nil
+	return ok && j.Problems == nil
 }
 
 func (v *fakeStateView) replayRuns(job string) jobHealth {
@@ -123,7 +123,7 @@ func (h *jobHealth) openFailures(failed []model.Target) {
 // addFailuresToStatus fills in the fields of a job's status that describe its open failures.
 func (v *fakeStateView) addFailuresToStatus(j *model.JobStatus) {
 	if j.FailsOn != nil {
-		panic("apitest: FailsOn follows from the job's runs; add them, set Problems too, or call UseRules5")
+		panic("apitest: FailsOn follows from the job's runs; add them, or set Problems too")
 	}
 	h := v.replayRuns(j.Job.Name)
 	j.LastEnd = h.statusRun

@@ -33,7 +33,6 @@ type Node struct {
 // fakeState is the fake node's replicated state.
 type fakeState struct {
 	isNewCluster bool
-	usesRules5   bool
 	index        uint64
 	settings     model.Settings
 	revision     model.Revision
@@ -260,10 +259,4 @@ func (n *Node) SetNewCluster() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state.isNewCluster = true
-}
-
-// UseRules5 makes the node behave like a cluster that has not activated fsm.Rules6. Its jobs then have no problems,
-// and tests set FailsOn themselves.
-func (n *Node) UseRules5() {
-	n.updateState(func(state *fakeState) { state.usesRules5 = true })
 }

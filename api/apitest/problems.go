@@ -60,11 +60,7 @@ func (n *Node) AddJobsWithProblems() (hung *model.Run) {
 // declaredFailures attributes each machine in the job's FailsOn to the newest failed run that did not succeed there.
 func (v *fakeStateView) declaredFailures(job string) (failures []model.OpenFailure) {
 	for _, machine := range slices.Sorted(slices.Values(v.jobs[job].FailsOn)) {
-		f := model.OpenFailure{Machine: machine}
-		if !v.usesRules5 {
-			f.State = model.Failed
-			f.Streak = 1
-		}
+		f := model.OpenFailure{Machine: machine, State: model.Failed, Streak: 1}
 		v.RunsOfJob(job, 0, func(r *model.Run) bool {
 			t, _ := v.FindTarget(r.Num, machine)
 			if r.State.Final() && (r.CountsAsFailure(t.State) || (machine == "" && r.FailsJob())) {

@@ -117,7 +117,7 @@ func (s *fakeState) recomputeRun(run *model.Run) {
 	case run.KilledBy != "":
 		run.State = model.RunKilled
 		hasFailed := func(t model.Target) bool { return run.CountsAsFailure(t.State) }
-		if run.EndReason == 0 && !s.usesRules5 && slices.ContainsFunc(targets, hasFailed) {
+		if run.EndReason == 0 && slices.ContainsFunc(targets, hasFailed) {
 			run.EndReason = model.ReasonAlreadyFailed
 		}
 	case int(run.Counts[model.OK]) == run.Counts.Counted(): // all succeeded, apart from skipped machines

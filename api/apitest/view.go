@@ -93,7 +93,6 @@ func (v *fakeStateView) Job(name string) (model.JobStatus, bool) {
 			j.LastFail = r.Num
 		}
 	}
-	j.TracksProblems = !v.usesRules5
 	if v.derivesProblems(name) {
 		v.addFailuresToStatus(&j)
 	}
@@ -266,5 +265,3 @@ func (v *fakeStateView) TargetsOf(run uint64, from uint32, yield func(model.Targ
 }
 
 func (v *fakeStateView) Held(uint64) *model.Run { return nil }
-
-func (v *fakeStateView) StopsRollouts() bool { return true }

@@ -54,7 +54,7 @@ func (n *Node) setMark(actor model.Actor, job string, mark *model.KnownFailure) 
 	}
 	n.updateState(func(state *fakeState) {
 		status, _ := state.newSnapshot().Job(job)
-		if mark != nil && status.TracksProblems && !status.IsFailing() {
+		if mark != nil && !status.IsFailing() {
 			err = model.Errorf(model.CodeConflict, "job %q has no problem to mark as known", job)
 			return
 		}

@@ -45,7 +45,6 @@ type jobCacheKey struct {
 	known            *model.KnownFailure
 	paused           *model.Window
 	isPaused         bool
-	tracksProblems   bool
 	awaitsRetry      bool
 	next             api.Time
 	nextPlanned      api.Time
@@ -57,23 +56,22 @@ type jobCacheKey struct {
 
 func newJobCacheKey(job *model.JobStatus, context *summary.JobContext, now time.Time) jobCacheKey {
 	key := jobCacheKey{
-		job:            job.Job,
-		digest:         job.Digest,
-		revision:       job.Revision,
-		active:         job.Active,
-		skipped:        job.Skipped,
-		skippedRuns:    job.SkippedRuns,
-		lastRun:        weak.Make(job.LastRun),
-		lastEnd:        weak.Make(job.LastEnd),
-		lastChange:     job.LastChange,
-		known:          job.Known,
-		paused:         job.Paused,
-		isPaused:       job.PausedAt(now.UnixMilli()),
-		tracksProblems: job.TracksProblems,
-		awaitsRetry:    job.AwaitsRetry,
-		next:           context.Next,
-		nextPlanned:    context.NextPlanned,
-		heldBackBy:     context.HeldBackBy,
+		job:         job.Job,
+		digest:      job.Digest,
+		revision:    job.Revision,
+		active:      job.Active,
+		skipped:     job.Skipped,
+		skippedRuns: job.SkippedRuns,
+		lastRun:     weak.Make(job.LastRun),
+		lastEnd:     weak.Make(job.LastEnd),
+		lastChange:  job.LastChange,
+		known:       job.Known,
+		paused:      job.Paused,
+		isPaused:    job.PausedAt(now.UnixMilli()),
+		awaitsRetry: job.AwaitsRetry,
+		next:        context.Next,
+		nextPlanned: context.NextPlanned,
+		heldBackBy:  context.HeldBackBy,
 	}
 	if context.Maintenance != nil {
 		key.maintenance = *context.Maintenance

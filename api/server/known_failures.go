@@ -55,7 +55,7 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 	// to mark. The command is proposed all the same, because applying it checks the caller's groups.
 	err = c.proposeKnownFailureMark(job, body, unmark)
 	lastRunNotOK := status.LastEnd != nil && status.LastEnd.State != model.RunOK
-	if model.CodeOf(err) == model.CodeConflict && status.TracksProblems && lastRunNotOK {
+	if model.CodeOf(err) == model.CodeConflict && lastRunNotOK {
 		return nil
 	}
 	return err

@@ -112,7 +112,7 @@ func (c *apiCall) setMaintenanceWindows(
 		return nil, err
 	}
 
-	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
+	// SetWindow handles only one plain window that starts now.
 	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
 		w, err := c.node.SetWindow(c.ctx(), actor, windows[0])
 		return []model.Window{w}, err

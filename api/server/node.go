@@ -31,10 +31,10 @@ type Node interface {
 	// name.
 	SetWindow(ctx context.Context, by model.Actor, w model.Window) (model.Window, error)
 	// SetWindows starts or schedules maintenance windows atomically. Unlike SetWindow, it supports name patterns,
-	// future windows and several windows at once, but it doesn't work with older nodes.
+	// future windows and several windows at once.
 	SetWindows(ctx context.Context, by model.Actor, windows []model.Window) ([]model.Window, error)
-	// LiftWindow ends the windows that the filter selects, and counts them. It also returns them, unless the cluster
-	// has an older member.
+	// LiftWindow ends the windows that the filter selects, and counts them. It also returns them, once fsm.Rules10 is
+	// active.
 	LiftWindow(
 		ctx context.Context, by model.Actor, filter model.WindowFilter,
 	) (count int, ended []model.Window, err error)

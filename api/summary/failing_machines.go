@@ -15,12 +15,12 @@ import (
 
 // haveFailuresEnded reports whether the job has no open problem, although its last finished run failed.
 func haveFailuresEnded(j *model.JobStatus) bool {
-	return j.TracksProblems && len(j.Problems) == 0 && j.LastEnd != nil && j.LastEnd.FailsJob()
+	return len(j.Problems) == 0 && j.LastEnd != nil && j.LastEnd.FailsJob()
 }
 
 // lastFailedRun returns the job's newest run with an open failure, or nil if that run is unfinished or gone.
 func lastFailedRun(j *model.JobStatus) *model.Run {
-	if !j.HasFailed() || j.LastEnd == nil || (j.TracksProblems && j.LastEnd.ID != j.Problems[0].Run) {
+	if !j.HasFailed() || j.LastEnd == nil || j.LastEnd.ID != j.Problems[0].Run {
 		return nil
 	}
 	return j.LastEnd
@@ -28,7 +28,7 @@ func lastFailedRun(j *model.JobStatus) *model.Run {
 
 // unfinishedFailedRun returns the job's newest run with an open failure if that run is still in progress, or else nil.
 func unfinishedFailedRun(v View, j *model.JobStatus) *model.Run {
-	if !j.TracksProblems || !j.HasFailed() || j.Active == 0 {
+	if !j.HasFailed() || j.Active == 0 {
 		return nil
 	}
 	if r, ok := v.RunByID(j.Problems[0].Run); ok && !r.State.Final() {
@@ -84,16 +84,7 @@ func openFailuresOf(v View, j *model.JobStatus) openFailures {
 	if !j.HasFailed() {
 		return nil
 	}
-	open := v.OpenFailures(j.Job.Name)
-	if len(open) > 0 || j.LastEnd == nil {
-		return open
-	}
-
-	// The state records none while a node runs the first release.
-	for _, machine := range slices.Sorted(slices.Values(FailedMachinesOfRun(v, j.LastEnd))) {
-		open = append(open, model.OpenFailure{Machine: machine, Run: j.LastEnd.Num})
-	}
-	return open
+	return v.OpenFailures(j.Job.Name)
 }
 
 // find returns the failure on a machine, or nil.

@@ -46,7 +46,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	}
 
 	open := openFailuresOf(s.View, &status).onMachines()
-	out.FailingMachines = s.summarizeFailingMachines(j, open, lastLines)
+	out.FailingMachines = s.summarizeFailingMachines(open, lastLines)
 	out.FailingCount = len(open)
 
 	// Replace the basic summary of the run in progress with a complete one.
@@ -132,15 +132,9 @@ func (s *Summarizer) upcomingExcludedDays(schedule *model.Schedule) (days []api.
 	return days
 }
 
-// summarizeFailingMachines describes the first few of the machines on which j is failing. The longest streak comes
+// summarizeFailingMachines describes the first few of the machines on which a job is failing. The longest streak comes
 // first. Machines that never started the command come last.
-func (s *Summarizer) summarizeFailingMachines(
-	j *jobWithHistory, open openFailures, lastLines *lastOutputLineReader,
-) []api.FailingMachine {
-	runsRead := 0
-	if !j.TracksProblems {
-		open, runsRead = s.addStreaksFromHistory(j, open)
-	}
+func (s *Summarizer) summarizeFailingMachines(open openFailures, lastLines *lastOutputLineReader) []api.FailingMachine {
 	open = slices.Clone(open)
 	rank := func(f model.OpenFailure) int {
 		if f.State == model.NotStarted {
@@ -153,7 +147,7 @@ func (s *Summarizer) summarizeFailingMachines(
 	out := []api.FailingMachine{}
 	for _, f := range firstN(open, maxFailingMachines) {
 		machine := api.FailingMachine{
-			Machine: f.Machine, State: f.State.String(), InARow: f.Streak, Of: cmp.Or(runsRead, f.Streak+1),
+			Machine: f.Machine, State: f.State.String(), InARow: f.Streak, Of: f.Streak + 1,
 		}
 		if t, ok := s.View.FindTarget(f.Run, f.Machine); ok {
 			machine.State = t.State.String()
@@ -162,32 +156,4 @@ func (s *Summarizer) summarizeFailingMachines(
 		out = append(out, machine)
 	}
 	return out
-}
-
-// addStreaksFromHistory fills in the results and streaks that the state lacks before fsm.Rules6, from the job's last
-// few runs. It also returns how many it has read.
-func (s *Summarizer) addStreaksFromHistory(j *jobWithHistory, open openFailures) (_ openFailures, runsRead int) {
-	if len(open) == 0 {
-		return nil, 0
-	}
-	hasSucceeded := map[string]bool{}
-	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *model.Run) bool {
-		s.View.Outcomes(r.Num, func(_ uint32, machine string, state model.TargetState) bool {
-			f := open.find(machine)
-			if f != nil && state.IsUnsuccessful() && !hasSucceeded[machine] {
-				f.State = cmp.Or(f.State, state)
-				f.Streak++
-			} else if f != nil && state == model.OK {
-				hasSucceeded[machine] = true
-			}
-			return true
-		})
-		runsRead++
-		return runsRead < maxNewerRuns
-	})
-	for i := range open {
-		open[i].State = cmp.Or(open[i].State, model.Failed)
-		open[i].Streak = max(open[i].Streak, 1)
-	}
-	return open, runsRead
 }

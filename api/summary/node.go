@@ -78,8 +78,6 @@ type View interface {
 	// Retries returns the numbers of up to limit runs that are due for a retry at nowMillis, earliest first. next is
 	// when the earliest remaining retry is due, or 0 if there is none.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
-	// StopsRollouts reports whether a maintenance stops a run that reboots machines.
-	StopsRollouts() bool
 	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
 	// become a run.
 	PlannedStart(id string) (model.PlannedStart, bool)

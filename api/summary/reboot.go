@@ -51,9 +51,6 @@ func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
 
 // stopsRollout reports whether r reboots machines, and one of the windows stops it.
 func (s *Summarizer) stopsRollout(r *model.Run, windows []model.Window) bool {
-	if !s.View.StopsRollouts() {
-		return false
-	}
 	job, ok := s.View.Definition(r.Digest)
 	return ok && job.Reboot != nil && slices.ContainsFunc(windows, func(w model.Window) bool {
 		return !w.Pause && w.CoversJob(r.Job, r.Group)

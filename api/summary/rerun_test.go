@@ -1,6 +1,7 @@
 package summary_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -13,8 +14,9 @@ import (
 func TestRerunKeepsNumberOfTargets(t *testing.T) {
 	for numberOfTargets, want := range [][]string{{"a", "b", "c"}, {"c"}, {"c", "a"}} {
 		n := apitest.New()
-		n.UseRules5() // newer rules keep only the last run's failures of such a job
-		n.AddJob("backup", func(j *model.JobStatus) {
+		n.AddJob("backup", func(j *model.JobStatus) { // only an older release leaves such a job with so many failures
+			id := fmt.Sprint("backup_", n.Now().Add(-time.Hour).Unix())
+			j.Problems = []model.JobProblem{{Kind: model.AlertFailed, Run: id}}
 			j.Job.NumberOfTargets = numberOfTargets
 			j.FailsOn = []string{"a", "b", "c"}
 		})

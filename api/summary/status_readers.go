@@ -1,8 +1,6 @@
 package summary
 
 import (
-	"slices"
-
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/model"
 )
@@ -35,7 +33,7 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 		}
 		out = append(out, reader)
 	}
-	return append(out, sinksAwaitingClusterUpgrade(s.View)...)
+	return out
 }
 
 // oldestUndeliveredEventTime returns the time of the next event that r will receive, or 0 if it can't be read.
@@ -48,27 +46,4 @@ func (s *Summarizer) oldestUndeliveredEventTime(r *model.FeedReader) (oldest api
 		s.service.Log.Debug("failed to read the oldest undelivered event", "reader", r.Name, "err", err)
 	}
 	return oldest
-}
-
-// sinksAwaitingClusterUpgrade returns a status for each Elasticsearch or OpenSearch server that is waiting for a
-// cluster upgrade. Such a server is configured, but receives no events until every node has been upgraded.
-func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
-	settings := v.Settings()
-	servers := []struct{ name, address string }{
-		{model.ReaderElasticsearch, settings.Elasticsearch},
-		{model.ReaderOpensearch, settings.Opensearch},
-	}
-	for _, server := range servers {
-		if server.address == "" {
-			continue
-		}
-
-		// Saltpeter's first release can't track which events were delivered. So a server gets its feed reader only
-		// after every node has been upgraded.
-		deliversToServer := func(r model.FeedReader) bool { return r.Name == server.name }
-		if !slices.ContainsFunc(v.Readers(), deliversToServer) {
-			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
-		}
-	}
-	return out
 }

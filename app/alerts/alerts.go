@@ -80,9 +80,6 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 	w.checkInheritedRuns(ctx, proposer)
 	for ; ctx.Err() == nil; sleep.For(ctx, checkInterval) {
 		view := w.State.View()
-		if !view.RulesActive(fsm.CodeRules2) {
-			continue // older clusters don't support alerts
-		}
 		if command := w.findOverdueRuns(view); command != nil {
 			_, _ = proposer.Propose(ctx, cluster.Low, command)
 		}
@@ -210,9 +207,6 @@ func (w *Watcher) firstSeen(alert model.Alert) time.Time {
 
 // addChannels names all channels that should have the alert, so that one which is added later gets it too.
 func (w *Watcher) addChannels(view *fsm.View, alert *model.Alert) {
-	if !view.RulesActive(fsm.CodeRules7) {
-		return
-	}
 	channels := slices.Concat(alert.Channels, view.Settings().Notify)
 	switch alert.Kind {
 	case model.AlertDisk:
@@ -236,22 +230,14 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts, expected []model.
 		if !containsAlert(unexpected, alerts[i]) {
 			expected = append(expected, alerts[i])
 		}
-		if !view.RulesActive(fsm.CodeRules8) {
-			alerts[i].Sources = nil
-		}
 	}
 
-	// An older leader couldn't word the kinds that are newer than its rules.
 	alerts = slices.DeleteFunc(alerts, func(a model.Alert) bool {
 		switch a.Kind {
 		case model.AlertLeader, model.AlertOverload:
 			return true // each node reports the former, and detectOverload decides on the latter
 		case model.AlertChannel: // the alert about a single channel has nowhere to go
-			return len(view.Settings().Channels) < 2 || !view.RulesActive(fsm.CodeRules6)
-		case model.AlertNode:
-			return !view.RulesActive(fsm.CodeRules6)
-		case model.AlertDisk, model.AlertHealth:
-			return !view.RulesActive(fsm.CodeRules7)
+			return len(view.Settings().Channels) < 2
 		default:
 			return false
 		}

@@ -53,14 +53,11 @@ func (w *Watcher) ReportJobs(ctx context.Context, proposer commit.TermProposer) 
 
 // DueReports returns the command that sends the reports and reminders that are due, or nil if none are.
 func DueReports(view *fsm.View, now time.Time) *fsm.ReportProblems {
-	if !view.RulesActive(fsm.CodeRules6) {
-		return nil // older rules raise alerts by themselves
-	}
 	command := &fsm.ReportProblems{Remind: channelsToRemind(view, now)}
 	view.UnreportedJobs(now.UnixMilli(), func(u fsm.Unreported) bool {
 		if u.CanResume {
 			command.Resume = append(command.Resume, newResumption(view, u.Job, now))
-		} else if pace, isDue := nextPace(&u, now.UnixMilli(), view.RulesActive(fsm.CodeRules7)); isDue {
+		} else if pace, isDue := nextPace(&u, now.UnixMilli()); isDue {
 			command.Jobs = append(command.Jobs, fsm.JobReport{Job: u.Job, Pace: pace})
 		}
 		return len(command.Jobs)+len(command.Resume) < maxReportedJobs
@@ -84,14 +81,10 @@ func newResumption(view *fsm.View, job string, now time.Time) fsm.Resumption {
 	return resumption
 }
 
-// nextPace decides whether to report a job now. It also returns the pace to store with the report. hasRules7 says that
-// the pace can have Kinds and Updates.
-func nextPace(u *fsm.Unreported, nowMillis int64, hasRules7 bool) (next fsm.ReportPace, isDue bool) {
+// nextPace decides whether to report a job now. It also returns the pace to store with the report.
+func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bool) {
 	last := u.Pace
-	next = fsm.ReportPace{Millis: nowMillis, Open: u.Open, Messages: 1}
-	if hasRules7 {
-		next.Kinds = u.Kinds
-	}
+	next = fsm.ReportPace{Millis: nowMillis, Open: u.Open, Messages: 1, Kinds: u.Kinds}
 	if u.FailsAsWhole {
 		next.Open = allMachines
 	}
@@ -109,7 +102,7 @@ func nextPace(u *fsm.Unreported, nowMillis int64, hasRules7 bool) (next fsm.Repo
 			next.Messages = last.Messages + 1
 			next.Updates = last.Updates
 		}
-		if isPartialRecovery := u.Ended && !u.New && !u.Recovered; isPartialRecovery && hasRules7 {
+		if isPartialRecovery := u.Ended && !u.New && !u.Recovered; isPartialRecovery {
 			next.Messages--
 			next.Updates++
 			mayGo := next.Updates <= maxSingleUpdates || hasPassed(last.Millis, minSummaryPause.Milliseconds())

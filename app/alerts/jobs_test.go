@@ -21,7 +21,7 @@ func (j *pacedJob) pass(minutes int, change func(minute int)) {
 		if change != nil {
 			change(j.minute)
 		}
-		if pace, isDue := nextPace(&j.state, j.nowMillis(), true); isDue {
+		if pace, isDue := nextPace(&j.state, j.nowMillis()); isDue {
 			j.state.Pace = pace
 			j.state.New = false
 			j.state.Ended = false

@@ -18,7 +18,7 @@ type overloadPeriod struct {
 
 // detectOverload returns an alert if the cluster has had too much work for a minute, and that has cost a start.
 func (w *Watcher) detectOverload(view *fsm.View, active []model.Alert) []model.Alert {
-	if w.Backlog == nil || !view.RecordsBacklog() {
+	if w.Backlog == nil {
 		return nil
 	}
 	shares := w.Backlog()

@@ -54,7 +54,7 @@ func (w *Watcher) checkInheritedRuns(ctx context.Context, proposer commit.TermPr
 // findOverdueRuns is like OverdueRuns, but calls no run late or hanging while its result may be waiting.
 func (w *Watcher) findOverdueRuns(view *fsm.View) *fsm.MarkLate {
 	w.stalledChannels = nil
-	isDiskFull := w.RefusesOutput != nil && w.RefusesOutput() && view.RulesActive(fsm.CodeRules7)
+	isDiskFull := w.RefusesOutput != nil && w.RefusesOutput()
 	if isDiskFull {
 		w.diskFullAt = time.Now()
 	}

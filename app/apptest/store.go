@@ -40,7 +40,7 @@ func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
 	return s
 }
 
-// NewStoreWithRules returns a Store with an older version of the rules, such as fsm.CodeRules5. With fsm.BaseCode, it
+// NewStoreWithRules returns a Store with an older version of the rules, such as fsm.CodeRules9. With fsm.BaseCode, it
 // has applied no command at all.
 func NewStoreWithRules(t testing.TB, version fsm.Code) *Store {
 	s := newStore(t, fsm.Options{})

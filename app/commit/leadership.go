@@ -134,13 +134,9 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []mode
 	return err
 }
 
-// FailedMachines returns the machines whose failures would end with the run, if they had left its job. It returns none
-// while a member is too old for that.
+// FailedMachines returns the machines whose failures would end with the run, if they had left its job.
 func (l *Leadership) FailedMachines(run *model.Run) (machines []string) {
 	view := l.committer.view()
-	if !view.RulesActive(fsm.CodeRules7) {
-		return nil
-	}
 	machines = view.SuspendedMachines(run.Job)
 	for _, failure := range view.OpenFailures(run.Job) {
 		if failure.Machine != "" {
@@ -163,14 +159,11 @@ func (l *Leadership) SetTargetsAfterDepartures(
 	return err
 }
 
-// SetTargetsAndLaunch sets a run's machines and launches the first batch, in a single commit. If a cluster member is
-// too old to support this, it only sets the machines and returns a nil launch.
+// SetTargetsAndLaunch sets a run's machines and launches the first batch, in a single commit.
 func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []model.ResolvedMachine,
 ) (*model.Launch, error) {
-	launchFirstBatch := l.committer.view().RulesActive(fsm.CodeRules5) // older clusters need a separate command
-	result, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize),
-		fsm.SetTargets{Run: run, Launch: launchFirstBatch})
+	result, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize), fsm.SetTargets{Run: run, Launch: true})
 	launched, _ := result.(fsm.BatchLaunched) // the zero value if nothing was launched
 	return launched.Launch, err
 }
@@ -233,15 +226,6 @@ func (l *Leadership) Report(ctx context.Context, reports []model.Report) error {
 
 // EndTargets ends some targets of a run, with final states that the leader has chosen.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []model.TargetEnd) error {
-	// Clusters that haven't activated Rules2 don't know the state Unmatched.
-	if !l.committer.view().RulesActive(fsm.CodeRules2) {
-		ends = slices.Clone(ends)
-		for i := range ends {
-			if ends[i].State == model.Unmatched {
-				ends[i].State = model.NotStarted
-			}
-		}
-	}
 	for _, part := range Split(ends, estimateTargetEndSize) {
 		if _, err := l.Propose(ctx, cluster.Normal, &fsm.EndTargets{Run: run, Ends: part}); err != nil {
 			return err

@@ -141,25 +141,20 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 	}
 }
 
-func TestSetTargetsAndLaunchLaunchesOnlyWithRules5(t *testing.T) {
+func TestSetTargetsAndLaunchLaunchesAllParts(t *testing.T) {
 	machines := make([]model.ResolvedMachine, 20_000) // too many for one command
 	for i := range machines {
 		machines[i] = model.ResolvedMachine{Machine: fmt.Sprintf("web-%05d.example.com", i), Up: true}
 	}
-	for rules, wantLaunched := range map[fsm.Command]int{&fsm.Rules4{}: 0, fsm.NewestRules(): len(machines)} {
-		store := apptest.NewStoreWithRules(t, rules.Code())
-		store.Activate(apptest.NewJob("job"))
-		request := model.StartRequest{Job: "job", Key: "k"}
-		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
-		launch, err := newTestCommitter(store, store).Leadership(1).SetTargetsAndLaunch(t.Context(), num, machines)
-		if err != nil {
-			t.Fatal(err)
-		}
-		run, _ := store.View().Run(num)
-		launched := int(run.Counts[model.Launched])
-		if run.Counts.Total() != len(machines) || launched != wantLaunched || (launch != nil) != (launched > 0) {
-			t.Errorf("%T: %d targets, %d launched, has a launch: %t; want %d launched",
-				rules, run.Counts.Total(), launched, launch != nil, wantLaunched)
-		}
+	store := apptest.NewStore(t, nil)
+	store.Activate(apptest.NewJob("job"))
+	request := model.StartRequest{Job: "job", Key: "k"}
+	num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+
+	launch, err := newTestCommitter(store, store).Leadership(1).SetTargetsAndLaunch(t.Context(), num, machines)
+
+	run, _ := store.View().Run(num)
+	if launched := int(run.Counts[model.Launched]); err != nil || launch == nil || launched != len(machines) {
+		t.Errorf("%d machines are launched, has a launch: %t, error %v; want all", launched, launch != nil, err)
 	}
 }

@@ -20,8 +20,8 @@ type maintenanceEntry struct {
 // Maintain starts and ends maintenance windows to match the wanted list, which comes from the configuration files. If
 // isComplete is false, the list may lack entries, so Maintain doesn't end any windows.
 //
-// Activating a configuration normally sets its windows, but Maintain is needed in two cases. Errors in the files may
-// prevent the activation. Also, windows for wildcards and groups can't start until all members support them.
+// Activating a configuration normally sets its windows. But errors in the files may prevent the activation, and the
+// first release didn't store the windows for wildcards and groups.
 func (l *Leadership) Maintain(ctx context.Context, wanted model.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	// The lists can be long. Split divides them into parts that each fit into one command.

@@ -31,8 +31,7 @@ func Push(ctx context.Context, c *peer.Client, actor model.Actor, view *fsm.View
 	if err != nil {
 		return err
 	}
-	const omitGroupAndJobWindows = false
-	parts, err := splitRevision(rev.withDetails(view), digests, omitGroupAndJobWindows)
+	parts, err := splitRevision(rev.withDetails(view), digests)
 	if err != nil {
 		return err
 	}

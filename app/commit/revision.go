@@ -29,11 +29,8 @@ type Revision struct {
 // maxSettingChangesBytes limits what the history records about the settings and channels of one revision.
 const maxSettingChangesBytes = 8 << 10
 
-// withDetails returns a copy of r that names its files and its changes to the settings, if all nodes can store them.
+// withDetails returns a copy of r that names its files and its changes to the settings.
 func (r Revision) withDetails(view *fsm.View) *Revision {
-	if !view.RulesActive(fsm.CodeRules7) {
-		return &r
-	}
 	r.fileNames = r.Files.UsedFiles
 	size := 0
 	for _, change := range settingsview.Diff(view.Settings(), &r.Files.Settings) {
@@ -69,9 +66,7 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 		return err
 	}
 
-	// Clusters that haven't activated Rules1 don't support maintenance windows for groups and jobs.
-	omitGroupAndJobWindows := !l.committer.view().RulesActive(fsm.CodeRules1)
-	parts, err := splitRevision(rev.withDetails(l.committer.view()), digests, omitGroupAndJobWindows)
+	parts, err := splitRevision(rev.withDetails(l.committer.view()), digests)
 	if err != nil {
 		return err
 	}
@@ -90,18 +85,12 @@ type revisionItem struct {
 }
 
 // splitRevision splits a configuration revision into commands that each fit into a log entry. Usually one is enough.
-func splitRevision(
-	rev *Revision, digests []model.JobDigest, omitGroupAndJobWindows bool,
-) ([]*fsm.ApplyConfig, error) {
+func splitRevision(rev *Revision, digests []model.JobDigest) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
 	}
 	maintenance := rev.Files.Maintenance
-	if omitGroupAndJobWindows {
-		maintenance.Groups = nil
-		maintenance.Jobs = nil
-	}
 
 	// List the jobs, maintenance windows and files, and then one item for the rest, which marks the last command.
 	var items []revisionItem

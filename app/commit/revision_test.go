@@ -22,7 +22,7 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 	for i := range 9000 {
 		files.Maintenance.Machines = append(files.Maintenance.Machines, fmt.Sprintf("machine-%05d", i))
 	}
-	parts, err := splitRevision(&Revision{ID: "r", Files: files, From: 7, Pushed: true, By: "ann"}, digests, false)
+	parts, err := splitRevision(&Revision{ID: "r", Files: files, From: 7, Pushed: true, By: "ann"}, digests)
 	if err != nil || len(parts) < 3 {
 		t.Fatalf("got %d parts, error %v, want at least 3", len(parts), err)
 	}

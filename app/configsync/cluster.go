@@ -39,10 +39,8 @@ func (c ClusterLeadership) Known(digest string) bool {
 // The first digest is that of the leader's files, and the second is that of the active files.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
-	// The cluster records when files arrive only from version 2 of the state machine's rules. Before that, assume that
-	// the files are newer. They are also newer than a backup, even if another leader has restored it.
-	view := c.Roster.State.View()
-	areNewer := !view.RulesActive(fsm.CodeRules2) || view.IsConfigFromBackup()
+	// The files are newer than a backup, even if another leader has restored it.
+	areNewer := c.Roster.State.View().IsConfigFromBackup()
 	withFiles := 0
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)
@@ -87,9 +85,6 @@ func (c ClusterLeadership) Activate(
 		return err
 	}
 
-	if !c.Roster.State.View().RulesActive(fsm.CodeRules2) {
-		baseRevision, userName = 0, "" // older members don't support these fields
-	}
 	rev := &commit.Revision{ID: uuid.NewV4().String(), Files: files, From: baseRevision, By: userName}
 	if c.Begins {
 		return c.activateBeforeSchedulerStarts(ctx, rev)

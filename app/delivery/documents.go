@@ -159,11 +159,6 @@ func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
 
 // Move saves a reader's cursor.
 func (c feedCursorStore) Move(ctx context.Context, r model.FeedReader) error {
-	if !c.state.View().RulesActive(fsm.CodeRules3) {
-		// Older clusters don't record when the destination rejected events (RefusedMillis), or which (NotTold).
-		r.RefusedMillis = 0
-		r.NotTold = ""
-	}
 	_, err := c.term.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})
 	return err
 }

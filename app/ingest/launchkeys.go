@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -57,10 +56,8 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 	defer cancel()
 	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.NewestID()})
 
-	// The commit can wait if it timed out, or if a member is too old to support it. Until an ID is committed, each node
-	// uses the first key in its own file.
-	timedOut := proposeCtx.Err() != nil && ctx.Err() == nil
-	if errors.Is(err, commit.ErrTooOld) || timedOut {
+	// The commit can wait if it timed out. Until an ID is committed, each node uses the first key in its own file.
+	if timedOut := proposeCtx.Err() != nil && ctx.Err() == nil; timedOut {
 		k.Log.Debug("launch key not recorded yet, will retry", "err", err)
 		return nil // the caller tries again later
 	}
@@ -83,15 +80,11 @@ func (k *LaunchKeys) Secrets(id model.LaunchID) (token, pin string, err error) {
 // LocalMachineKey returns the private key that a simulated machine uses to prove its identity during a launch. The
 // private key is derived from a cluster key, so it is the same on all nodes. keyID identifies that cluster key.
 //
-// ok is false if this node lacks the cluster key, or if any member's version is too old to derive keys.
+// ok is false if this node lacks the cluster key.
 func (k *LaunchKeys) LocalMachineKey(
 	launch model.LaunchID, machine string,
 ) (keyID string, key ed25519.PrivateKey, ok bool) {
-	view := k.State.View()
-	if !view.RulesActive(fsm.CodeRules2) {
-		return "", nil, false
-	}
-	keyID = cmp.Or(view.LaunchKey(launch), k.Keyring.NewestID())
+	keyID = cmp.Or(k.State.View().LaunchKey(launch), k.Keyring.NewestID())
 	key, ok = k.Keyring.MachineKey(keyID, k.Cluster, machine)
 	return keyID, key, ok
 }

@@ -119,7 +119,7 @@ func (l *Leader) Start(ctx context.Context, req model.GrantRequest) (model.Grant
 	}
 
 	if _, job, ok := lookupRunAndJob(l.options.State.View(), req.Ref); ok && job.Reboot == nil {
-		req.Sight.InitStart = "" // older nodes don't know it
+		req.Sight.InitStart = "" // only a job that reboots needs it in the log
 	}
 
 	// Commit the request, unless the answer is already known.
@@ -373,7 +373,7 @@ func isGrantHolder(target *model.Target, nonce model.Nonce) bool {
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal model.LockRefusal) (struct{}, error) {
 	wrapper := &refusal.Sight // the wrapper that did not start
-	wrapper.InitStart = ""    // older nodes don't know it
+	wrapper.InitStart = ""    // only a grant needs it in the log
 	l.options.Launched(*wrapper)
 
 	// If the target's start is already decided, there is nothing to record.

@@ -59,7 +59,6 @@ func Describe(descs chan<- *prometheus.Desc) {
 
 // Collect sends the metrics of all jobs to out.
 func Collect(out chan<- prometheus.Metric, view *fsm.View, now time.Time) {
-	tracksSuccesses := view.RulesActive(fsm.CodeRules5) // older clusters don't record a job's last success
 	const fromFirstJob = ""
 	view.Jobs(fromFirstJob, func(status model.JobStatus) bool {
 		isFailing, isKnown := status.IsFailing(), status.Known != nil
@@ -67,13 +66,13 @@ func Collect(out chan<- prometheus.Metric, view *fsm.View, now time.Time) {
 			isFailing, isKnown = view.ProblemsExceptReboots(status.Job.Name, now.UnixMilli())
 		}
 		out <- metric.Gauge(jobFailingDesc, oneIf(isFailing), status.Job.Name, strconv.FormatBool(isKnown))
-		collectJob(out, &status, tracksSuccesses)
+		collectJob(out, &status)
 		return true
 	})
 }
 
 // collectJob sends the metrics that follow from one job's status to out.
-func collectJob(out chan<- prometheus.Metric, status *model.JobStatus, tracksSuccesses bool) {
+func collectJob(out chan<- prometheus.Metric, status *model.JobStatus) {
 	job := status.Job.Name
 	out <- metric.Counter(jobSkippedTicksDesc, status.Skipped, job)
 	out <- metric.Counter(jobSkippedStartsDesc, status.Skipped+status.SkippedRuns, job)
@@ -94,7 +93,7 @@ func collectJob(out chan<- prometheus.Metric, status *model.JobStatus, tracksSuc
 	// A job that has never succeeded exports a time of 0, so that alerts fire. But it exports nothing while it is still
 	// waiting for its first start.
 	hasOutcome := status.LastSuccessMillis != 0 || hasFailedOrSkipped(status)
-	if tracksSuccesses && hasOutcome {
+	if hasOutcome {
 		out <- metric.Gauge(jobLastSuccessDesc, float64(status.LastSuccessMillis)/1000, job)
 	}
 

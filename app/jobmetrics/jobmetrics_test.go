@@ -21,8 +21,7 @@ func TestMetricsOfFailingJob(t *testing.T) {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		const tracksSuccesses = false
-		collectJob(out, &status, tracksSuccesses)
+		collectJob(out, &status)
 	}))
 
 	families, err := registry.Gather()
@@ -47,6 +46,8 @@ func TestMetricsOfFailingJob(t *testing.T) {
 		"saltpeter_job_open_problems backup late false":    1,
 		"saltpeter_job_skipped_ticks_total backup":         1,
 		"saltpeter_job_skipped_starts_total backup":        3,
+
+		"saltpeter_job_last_success_timestamp_seconds backup": 0,
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("metrics = %v, want %v", got, want)

@@ -2,9 +2,7 @@ package output
 
 import (
 	"context"
-	"errors"
 
-	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
@@ -60,12 +58,7 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 		}
 
 		cmd := &fsm.LoseSegments{Round: s.state.View().NextLossRound(), Feed: isFeed, Segments: lost}
-		_, err := leader.Propose(ctx, cluster.Normal, cmd)
-		if errors.Is(err, commit.ErrTooOld) {
-			s.log.Debug("can't mark segments as lost until all nodes are upgraded", "err", err)
-			continue
-		}
-		if err != nil {
+		if _, err := leader.Propose(ctx, cluster.Normal, cmd); err != nil {
 			return err
 		}
 		s.log.Error("marked output segments as lost: no member has a copy",

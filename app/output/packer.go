@@ -7,7 +7,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/model"
@@ -70,9 +69,6 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
-	if !view.RulesActive(fsm.CodeRules4) {
-		return nil // clusters that haven't activated Rules4 don't pack
-	}
 	if store == nil || !store.Complete() {
 		return nil // this node can't read the output yet
 	}
@@ -87,10 +83,6 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 		err = p.packQueuedRunOutput(ctx, leader, &p.newQueue, &recheckLater, newRunsPackTimeLimit)
 	}
 	p.newQueue = append(p.newQueue, recheckLater...)
-
-	if errors.Is(err, commit.ErrTooOld) {
-		return nil // a member is too old to support packing
-	}
 	return err
 }
 

@@ -94,7 +94,7 @@ func (n *testNode) assertOutput(ref model.TargetRef, want string, gaps ...model.
 func TestPackerPacksOldAndNewRuns(t *testing.T) {
 	// The clock in the bubble does not advance, so no round runs out of time.
 	synctest.Test(t, func(t *testing.T) {
-		n := &testNode{apptest.NewStoreWithRules(t, fsm.CodeRules3), t, commit.NewStateChangeNotifier()}
+		n := &testNode{apptest.NewStore(t, nil), t, commit.NewStateChangeNotifier()}
 		job := apptest.NewJob("slow")
 		job.AllowOverlap = true
 		n.Activate(job)
@@ -108,8 +108,6 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 				t.Fatalf("%d keys, want %d: %v", n.Output().Usage().Keys, want, err)
 			}
 		}
-		packAndAssertKeys(125) // nothing is packed while older members may not support packs
-		n.MustApply(fsm.NewestRules())
 		packAndAssertKeys(6)
 		fresh := n.startRunWithOutput(3)
 		n.finishTargets(fresh)

@@ -113,8 +113,7 @@ const killedByNextStartPrefix = "the next start, "
 
 // checkQueuedStarts checks that a start that waits for an earlier run ends in a way that its job allows, and records
 // the reason.
-func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
-	oldRuns := runsResolvedBeforeRules5(log)
+func (w *world) checkQueuedStarts(view *fsm.View) {
 	for _, j := range w.plan.jobs {
 		view.RunsOfJob(j.name, 0, func(run *model.Run) bool {
 			due := time.UnixMilli(run.ClaimedMillis)
@@ -158,7 +157,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 				}
 			}
 			view.TargetsOf(run.Num, 0, func(target model.Target) bool {
-				delays := time.Duration(w.plan.splaysBeforeLaunch(j, run, target, oldRuns[run.Num])) * j.splay
+				delays := time.Duration(w.plan.splaysBeforeLaunch(j, run, target)) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
 				tooLate := late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump
 				if j.startWithin > 0 && target.LaunchedMillis != 0 && tooLate {
@@ -172,23 +171,6 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 			return true
 		})
 	}
-}
-
-// runsResolvedBeforeRules5 returns the numbers of the runs that got their targets before the cluster activated Rules5.
-// That can happen in a cluster's first seconds.
-func runsResolvedBeforeRules5(log []*committedEntry) map[uint64]bool {
-	runs := map[uint64]bool{}
-	for _, entry := range log {
-		for _, cmd := range entry.cmds {
-			if cmd.Code() >= fsm.CodeRules5 { // newer rules include the older
-				return runs
-			}
-			if set, ok := cmd.(*fsm.SetTargets); ok && set.Last {
-				runs[set.Run] = true
-			}
-		}
-	}
-	return runs
 }
 
 // followsLostCommand reports whether the run's text names an earlier run that had lost a machine by then.
@@ -206,12 +188,9 @@ func followsLostCommand(view *fsm.View, run *model.Run) (found bool) {
 // splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
 // and its own if the job uses resources.
 // docs/rollouts.md: "The wait doesn't count toward the job's timeout or start_within."
-//
-// A run from before Rules5 waits after each launch even if it uses resources, so every earlier launch counts.
-// fsm/DESIGN.md: "each change of behavior waits for a command that activates it"
-func (p *plan) splaysBeforeLaunch(j testJob, run *model.Run, target model.Target, isBeforeRules5 bool) int {
+func (p *plan) splaysBeforeLaunch(j testJob, run *model.Run, target model.Target) int {
 	_, limitsAllJobs := p.resources["*"]
-	if (len(j.uses) == 0 && !limitsAllJobs) || isBeforeRules5 {
+	if len(j.uses) == 0 && !limitsAllJobs {
 		return slices.IndexFunc(run.Batches, func(b model.RunBatch) bool { return b.Launch == target.Launch })
 	}
 	if slices.Contains(j.extraYAML, "batch_size: 1") {

@@ -46,7 +46,7 @@ func (w *world) checkAll() {
 	w.checkAfterSuccess(view)
 	w.checkAfterFailure(view)
 	w.checkResourceLimits(log)
-	w.checkQueuedStarts(log, view)
+	w.checkQueuedStarts(view)
 	w.checkStopAfterFailures(view)
 	w.checkBusyMachinesAreSkipped(view)
 	w.checkMaintenance(log)

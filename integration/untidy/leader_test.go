@@ -87,7 +87,7 @@ func (w *world) report() {
 	// The real leader looks twenty times in each step, so one report can follow another at once.
 	for range 3 {
 		command := alerts.DueReports(w.store.View(), w.wall())
-		if command == nil {
+		if command == nil || !w.store.View().RulesActive(fsm.CodeRules6) { // older rules raise alerts by themselves
 			break
 		}
 		w.mustApply(command)

@@ -1,7 +1,5 @@
 package model
 
-import "slices"
-
 // JobStatus is an active job's definition together with its status in the replicated state.
 type JobStatus struct {
 	Job    *Job
@@ -36,13 +34,11 @@ type JobStatus struct {
 	LastFail uint64
 	// Paused is the job's pause, or nil if the job is not paused.
 	Paused *Window
-	// Problems lists what is wrong with the job, the worst first. It is empty unless TracksProblems is true.
+	// Problems lists what is wrong with the job, the worst first.
 	Problems []JobProblem
-	// TracksProblems is true once fsm.Rules6 is active. Problems alone then says whether the job is failing.
-	TracksProblems bool
 	// Unsteady is true if the job changes so often that it is reported in summaries.
 	Unsteady bool
-	// AwaitsRetry is true if one of the job's starts waits for a retry. It is false before fsm.Rules6.
+	// AwaitsRetry is true if one of the job's starts waits for a retry.
 	AwaitsRetry bool
 	// Known is set if a user has marked all of the job's problems as known.
 	Known *KnownFailure
@@ -60,23 +56,10 @@ type JobStatus struct {
 }
 
 // IsFailing reports whether the job has an open problem of any kind.
-func (j *JobStatus) IsFailing() bool { return len(j.Problems) > 0 || j.HasFailed() }
+func (j *JobStatus) IsFailing() bool { return len(j.Problems) > 0 }
 
 // HasFailed reports whether the job has an open failure, on some machines or as a whole.
-func (j *JobStatus) HasFailed() bool {
-	if j.TracksProblems {
-		return len(j.Problems) > 0 && j.Problems[0].Kind == AlertFailed
-	}
-
-	last := j.LastEnd
-	if last == nil {
-		return false
-	}
-	// If a run on named machines failed, but the job fails on none, then the names are not among the job's machines.
-	hadWrongNames := len(last.Machines) > 0 && len(j.FailsOn) == 0 && last.Counts[NotStarted] > 0
-	failsOnMachine := slices.ContainsFunc(j.FailsOn, func(name string) bool { return name != "" })
-	return (last.FailsJob() && !hadWrongNames) || failsOnMachine
-}
+func (j *JobStatus) HasFailed() bool { return len(j.Problems) > 0 && j.Problems[0].Kind == AlertFailed }
 
 // PausedAt reports whether a pause of the job is in effect at the given time.
 func (j *JobStatus) PausedAt(unixMillis int64) bool {

@@ -157,7 +157,6 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	h := &Heartbeats{
 		Client:  http.DefaultClient,
 		Failing: model.JobProblems{},
-		OK:      func(run string) bool { return run == "late" },
 		Address: func(job string) string {
 			return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
 		},
@@ -165,9 +164,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	finishedEvent := func(seq uint64, job, state string) sinks.Record {
 		return sinks.Record{Event: model.Event{Seq: seq, Type: model.EventRunFinished, Job: job, State: state}}
 	}
-	late := sinks.Record{
-		Event: model.Event{Seq: 9, Type: model.EventMachineResult, Job: "b", Run: "late", Again: true},
-	}
+	late := sinks.Record{Event: model.Event{Seq: 9, Type: model.EventJobSucceeded, Job: "b"}}
 	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
 			t.Errorf("Wants(%+v) = true, want false", r.Event)

@@ -31,9 +31,6 @@ type Heartbeats struct {
 	Client *http.Client
 	// Address returns a job's heartbeat URL, or "" if it has none.
 	Address func(job string) string
-	// OK reports whether a run counts as a success for its job. It is called when a machine's result arrives late,
-	// because that may change the run's outcome.
-	OK func(run string) bool
 
 	// Failing holds the error of each job whose heartbeat URL is failing. The caller initializes it with the errors
 	// that the previous leader reported.
@@ -52,14 +49,12 @@ type pendingHeartbeat struct {
 	lastErr      error // result of the last attempt
 }
 
-// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects each success. Before fsm.Rules6, that
-// is the end of a successful run, or a machine's result that arrives late and may turn the run into a success.
+// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects each success.
 func (h *Heartbeats) Wants(e *model.Event) bool {
 	// Events from older versions have no Success field, so the run's state decides.
 	ok := e.Success == "yes" || (e.Success == "" && e.State == model.RunOK.String())
 	succeeded := e.Type == model.EventJobSucceeded || (e.Type == model.EventRunFinished && ok)
-	isLateResult := e.Type == model.EventMachineResult && e.Again // it replaces an assumed result
-	return (succeeded || isLateResult) && h.Address(e.Job) != ""
+	return succeeded && h.Address(e.Job) != ""
 }
 
 // Bring implements sinks.Destination. It queues a heartbeat request for each job's newest successful run, and then
@@ -72,14 +67,11 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 
 	for i := range events {
 		e := &events[i].Event
-		// Wants lets only successful runs and late results through. After a late result, check the run again.
-		if e.Type != model.EventMachineResult || h.OK(e.Run) {
-			beat := &pendingHeartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
-			if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
-				beat.pendingSince = previous.pendingSince
-			}
-			h.pending[e.Job] = beat
+		beat := &pendingHeartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
+		if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
+			beat.pendingSince = previous.pendingSince
 		}
+		h.pending[e.Job] = beat
 	}
 
 	h.Keep(ctx, reporter) // sends the new heartbeats

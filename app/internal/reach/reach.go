@@ -60,7 +60,7 @@ func (r *Recorder) Record(ctx context.Context, machine string, dialed []wire.Dia
 			return
 		}
 	}
-	if view.RulesActive(fsm.CodeRules6) && !slices.Equal(unreached, records[machine]) {
+	if !slices.Equal(unreached, records[machine]) {
 		r.Propose(ctx, &fsm.SetUnreachedGateways{Machine: machine, URLs: unreached})
 	}
 }

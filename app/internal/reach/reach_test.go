@@ -12,9 +12,9 @@ import (
 )
 
 // newRecorder returns a recorder for nodes whose IDs and URLs are single letters.
-func newRecorder(t *testing.T, members, down string, rules fsm.Command) *Recorder {
+func newRecorder(t *testing.T, members, down string) *Recorder {
 	t.Helper()
-	store := apptest.NewStoreWithRules(t, rules.Code())
+	store := apptest.NewStore(t, nil)
 	urls := strings.Split(members, "")
 	for _, id := range urls {
 		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: id, Gateway: id}})
@@ -55,7 +55,7 @@ func TestRecord(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			r := newRecorder(t, test.members, test.down, fsm.NewestRules())
+			r := newRecorder(t, test.members, test.down)
 			r.Propose(t.Context(), &fsm.SetUnreachedGateways{Machine: "m", URLs: strings.Split(test.before, "")})
 			index := r.State.AppliedIndex()
 
@@ -72,14 +72,14 @@ func TestRecord(t *testing.T) {
 }
 
 func TestRecordLimitsWritesOfBlockedFleet(t *testing.T) {
-	for rules, want := range map[fsm.Command]uint64{&fsm.Rules5{}: 0, fsm.NewestRules(): fsm.MaxBlockedMachines} {
-		r := newRecorder(t, "abc", "", rules)
-		index := r.State.AppliedIndex()
-		for i := range 1000 {
-			r.Record(t.Context(), strconv.Itoa(i), dialResults("a", "bc"))
-		}
-		if got := r.State.AppliedIndex() - index; got != want {
-			t.Errorf("%T: wrote %d entries, want %d", rules, got, want)
-		}
+	r := newRecorder(t, "abc", "")
+	index := r.State.AppliedIndex()
+
+	for i := range 1000 {
+		r.Record(t.Context(), strconv.Itoa(i), dialResults("a", "bc"))
+	}
+
+	if got := r.State.AppliedIndex() - index; got != fsm.MaxBlockedMachines {
+		t.Errorf("wrote %d entries, want %d", got, fsm.MaxBlockedMachines)
 	}
 }

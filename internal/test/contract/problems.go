@@ -89,7 +89,7 @@ func parseFinishedRun(text string) (run FinishedRun) {
 }
 
 func describeProblems(status model.JobStatus, failures []model.OpenFailure) string {
-	if !status.TracksProblems || len(status.FailsOn) != len(failures) {
+	if len(status.FailsOn) != len(failures) {
 		return fmt.Sprintf("inconsistent status %+v", status)
 	}
 	text := fmt.Sprintf("run %d", status.LastEnd.Num)
