@@ -302,7 +302,6 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 		Every:    input.every,
 		Except:   input.except,
 
-		// These flags mark syntax that older versions can't read: LW (last working day), and compressed date lists.
 		LastWorking: strings.Contains(strings.ToUpper(fields.Dom), "LW"),
 		PackedDays:  cronexpr.HasCompressedDays(input.except),
 	}

@@ -14,7 +14,7 @@ type MarkKnown struct {
 	// Off makes the command remove the mark instead.
 	Off bool `cbor:"3,keyasint,omitempty"`
 	// ForMillis is how long the mark lasts at most, or 0 if it lasts until the problems end.
-	ForMillis int64 `cbor:"4,keyasint,omitempty" since:"46,spctl jobs known --for"`
+	ForMillis int64 `cbor:"4,keyasint,omitempty"`
 }
 
 func (c *MarkKnown) apply(a *applier) any {

@@ -102,8 +102,8 @@ func howToEndMaintenance(w *model.Window) string {
 // RunCommand is the command that runs a one-off job, as spctl exec does. It carries the job's definition, because the
 // job is not in the configuration. Request.Key must be set.
 type RunCommand struct {
-	Definition []byte             `cbor:"1,keyasint" since:"38,spctl exec"`
-	Request    model.StartRequest `cbor:"2,keyasint" since:"38,spctl exec"`
+	Definition []byte             `cbor:"1,keyasint"`
+	Request    model.StartRequest `cbor:"2,keyasint"`
 }
 
 // Code implements [Command].

@@ -16,7 +16,7 @@ import (
 // PackOutput is the command that sends parts of packs to all nodes. A pack combines the output of all machines in one
 // run. Once all of its parts have arrived, the pack replaces the per-machine output.
 type PackOutput struct {
-	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
+	Parts []OutputPackPart `cbor:"1,keyasint"`
 }
 
 // OutputPackPart carries one part of a pack, which is the combined output of a run. The parts must arrive in order.

@@ -9,8 +9,8 @@ const MaxBlockedMachines = 100
 // SetUnreachedGateways is the command that records the gateways to which a machine can't connect. An empty list
 // deletes the machine's record.
 type SetUnreachedGateways struct {
-	Machine string   `cbor:"1,keyasint,omitempty" since:"46,gateway checks"`
-	URLs    []string `cbor:"2,keyasint,omitempty" since:"46,gateway checks"`
+	Machine string   `cbor:"1,keyasint,omitempty"`
+	URLs    []string `cbor:"2,keyasint,omitempty"`
 }
 
 // Code implements [Command].

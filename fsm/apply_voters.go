@@ -5,7 +5,7 @@ const MinVotersWithReserve = 3
 
 // SetVoters is the command that records how many voters the cluster has. Raft knows only their present number.
 type SetVoters struct {
-	Count int `cbor:"1,keyasint,omitempty" since:"52,the number of voters"`
+	Count int `cbor:"1,keyasint,omitempty"`
 }
 
 // Code implements [Command].

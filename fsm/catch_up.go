@@ -64,8 +64,8 @@ func newCatchUpMachineIndex() orderedSet[machineAwaitingCatchUp] {
 // it when the machines answer a ping again. The run leaves out any machine that no longer needs to catch up, or that
 // can't start the job now.
 type CatchUp struct {
-	Job      string   `cbor:"1,keyasint" since:"42,catch_up"`
-	Machines []string `cbor:"2,keyasint" since:"42,catch_up"`
+	Job      string   `cbor:"1,keyasint"`
+	Machines []string `cbor:"2,keyasint"`
 }
 
 // Code implements [Command].

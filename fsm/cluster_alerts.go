@@ -16,7 +16,7 @@ const maxClusterAlerts = 100
 // SetAlerts is the command that replaces the open alerts about the cluster's health. It raises the listed alerts that
 // are new, and ends the open alerts that are not listed. The state machine adds the time and the cluster's channels.
 type SetAlerts struct {
-	Alerts []model.Alert `cbor:"1,keyasint" since:"34,notify"`
+	Alerts []model.Alert `cbor:"1,keyasint"`
 }
 
 func (c *SetAlerts) apply(a *applier) any {

@@ -211,17 +211,17 @@ type ApplyConfig struct {
 	Maintenance model.FileMaintenance `cbor:"7,keyasint,omitzero"`
 	// Pushed is true if a user pushed this revision. The nodes then ignore their own configuration files, until a
 	// revision made from those files is applied.
-	Pushed bool `cbor:"8,keyasint,omitempty" since:"34,spctl config push"`
+	Pushed bool `cbor:"8,keyasint,omitempty"`
 	// From is the number of the revision that this one is based on. It is set in the last part. The command is rejected
 	// if a different revision is active. The value 0 disables this check, except in a pushed revision, where it means
 	// that the cluster must not have a revision yet.
-	From uint64 `cbor:"9,keyasint,omitempty" since:"34,the revision that a configuration was made from"`
+	From uint64 `cbor:"9,keyasint,omitempty"`
 	// By is the user who asked to activate a node's files. It is set in the last part.
-	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
+	By string `cbor:"10,keyasint,omitempty"`
 	// Files continues the list of the revision's files.
-	Files []string `cbor:"11,keyasint,omitempty" since:"50,the files of a revision"`
+	Files []string `cbor:"11,keyasint,omitempty"`
 	// SettingChanges is recorded in the history. It is set in the last part.
-	SettingChanges []model.SettingChange `cbor:"12,keyasint,omitempty" since:"50,the history of settings"`
+	SettingChanges []model.SettingChange `cbor:"12,keyasint,omitempty"`
 }
 
 // ClaimRuns is the command that turns scheduled times (ticks) into runs, or records why they are skipped.
@@ -248,10 +248,10 @@ type SetTargets struct {
 	// Down holds the indexes in Machines of the machines that are down.
 	Down []int `cbor:"6,keyasint,omitempty"`
 	// Launch makes the command also launch the first batch. It then returns the same result as LaunchBatch.
-	Launch bool `cbor:"7,keyasint,omitempty" since:"42,launch with the targets"`
+	Launch bool `cbor:"7,keyasint,omitempty"`
 	// Left lists machines on which the job has failed, and which its targets no longer match. It is set in the last
 	// part, and only for a run on named machines.
-	Left []string `cbor:"8,keyasint,omitempty" since:"50,machines that have left"`
+	Left []string `cbor:"8,keyasint,omitempty"`
 }
 
 // LaunchBatch is the command that launches a run on its next batch of machines, under a new launch ID.
@@ -324,10 +324,10 @@ type Retain struct {
 	// Output and Feed are how many bytes of command output and of events fit on the smallest disk of any node. They
 	// lower the output_total and feed_total limits; 0 leaves a limit unchanged. Output can also raise its limit if no
 	// configuration file sets output_total.
-	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
-	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
+	Output int64 `cbor:"3,keyasint,omitempty"`
+	Feed   int64 `cbor:"4,keyasint,omitempty"`
 	// Disk records how Output was determined, for warnings and for the next leader.
-	Disk DiskLimit `cbor:"5,keyasint,omitzero" since:"42,delayed deletion"`
+	Disk DiskLimit `cbor:"5,keyasint,omitzero"`
 }
 
 // CompactOutput is the command that frees the disk space of deleted output. It merges the output store's segment files
@@ -363,9 +363,9 @@ type NodeRecord struct {
 	// before that index, the node was started from an old copy of its disk.
 	Log uint64 `cbor:"10,keyasint,omitempty"`
 	// FilesOver is the digest of the configuration that was active when this node's own files last changed.
-	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
+	FilesOver string `cbor:"11,keyasint,omitempty"`
 	// Host is the host name of the node's operating system.
-	Host string `cbor:"12,keyasint,omitempty" since:"51,the host names of nodes"`
+	Host string `cbor:"12,keyasint,omitempty"`
 }
 
 // PullMarks is the command that rewinds the jobs' schedules after a clock was set too far ahead. Each job remembers the
@@ -394,7 +394,7 @@ type RevokeToken struct {
 	Hash model.Digest `cbor:"1,keyasint"`
 	// KeepStarts keeps the future starts that were planned with the token, for example when a user only signs out. An
 	// older node may ignore this field, because no start can be planned while such a node is a member.
-	KeepStarts bool `cbor:"2,keyasint,omitempty" since:"-"`
+	KeepStarts bool `cbor:"2,keyasint,omitempty"`
 }
 
 // SetLaunchKey is the command that selects the cluster key for future launches. The cluster key is the secret from
@@ -465,7 +465,7 @@ type ExecuteBatch struct {
 
 // SetWindows is the command that starts or plans several maintenance windows. Either all of them are set, or none.
 type SetWindows struct {
-	Windows []model.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
+	Windows []model.Window `cbor:"1,keyasint,omitempty"`
 }
 
 // MaintainFiles is the command that applies the maintenance windows from the configuration files. It starts the windows
@@ -473,8 +473,8 @@ type SetWindows struct {
 //
 // The command doesn't need a new revision of the configuration, so it works even while a file has errors.
 type MaintainFiles struct {
-	On  model.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
-	Off model.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
+	On  model.FileMaintenance `cbor:"1,keyasint,omitzero"`
+	Off model.FileMaintenance `cbor:"2,keyasint,omitzero"`
 }
 
 func (*InitCluster) Code() Code    { return CodeInitCluster }

@@ -235,12 +235,19 @@ func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
 	}
 }
 
+// fieldsAddedLater lists the released fields that are newer than their command's line in the golden file. The recorded
+// logs pin their encoding.
+var fieldsAddedLater = strings.Fields(`ApplyConfig.Pushed ApplyConfig.From ApplyConfig.By ApplyConfig.Files
+	ApplyConfig.SettingChanges SetTargets.Launch SetTargets.Left Retain.Output Retain.Feed Retain.Disk
+	RevokeToken.KeepStarts MarkKnown.ForMillis MarkLate.Failing MarkLate.Hanging ReportProblems.Resume`)
+
 // firstUnsetField returns the name of the first top-level field of v that is zero, or "" if there is none. It ignores
-// fields with a `since` tag, because they were added after the command's line in the golden file was fixed.
+// fieldsAddedLater, and the unreleased fields, which have a `since` tag.
 func firstUnsetField(v reflect.Value) string {
-	for i := range v.NumField() {
-		if v.Field(i).IsZero() && v.Type().Field(i).Tag.Get("since") == "" {
-			return v.Type().Field(i).Name
+	for field, value := range v.Fields() {
+		isNewer := field.Tag.Get("since") != "" || slices.Contains(fieldsAddedLater, v.Type().Name()+"."+field.Name)
+		if value.IsZero() && !isNewer {
+			return field.Name
 		}
 	}
 	return ""

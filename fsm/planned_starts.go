@@ -125,7 +125,7 @@ func (a *applier) checkPlannedStart(req *model.StartRequest, group string) *Refu
 // StartPlanned is the command that carries out one-time starts that users have planned. Each start either becomes a run
 // or is recorded as skipped. A start that is not due yet is ignored.
 type StartPlanned struct {
-	IDs []string `cbor:"1,keyasint" since:"42,spctl start --at"`
+	IDs []string `cbor:"1,keyasint"`
 }
 
 // Code implements [Command].

@@ -14,7 +14,7 @@ import (
 
 // CancelPlannedStart is the command that cancels a planned start. It does nothing if the start is already canceled.
 type CancelPlannedStart struct {
-	ID string `cbor:"1,keyasint" since:"42,spctl start --at"`
+	ID string `cbor:"1,keyasint"`
 }
 
 // Code implements [Command].

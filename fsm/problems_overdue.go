@@ -32,11 +32,11 @@ func (a *applier) openMissedProblem(j *job, skip *model.Skip, count int) {
 // leader polls the view for such runs and proposes the command.
 type MarkLate struct {
 	// Runs have missed their job's finish_within deadline (see [View.LateRuns]).
-	Runs []uint64 `cbor:"1,keyasint" since:"34,finish_within"`
+	Runs []uint64 `cbor:"1,keyasint"`
 	// Failing runs have failures that must not wait for the other machines any longer (see [View.FailingRuns]).
-	Failing []uint64 `cbor:"2,keyasint,omitempty" since:"50,notify"`
+	Failing []uint64 `cbor:"2,keyasint,omitempty"`
 	// Hanging runs take far longer than usual (see [View.RunsInProgress]).
-	Hanging []uint64 `cbor:"3,keyasint,omitempty" since:"50,notify"`
+	Hanging []uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *MarkLate) apply(a *applier) any {

@@ -57,9 +57,9 @@ type ReportPace struct {
 	// an unsteady job is not reported.
 	PauseMillis int64 `cbor:"4,keyasint,omitempty"`
 	// Kinds combines the [Unreported.Kinds] of the last summary and the messages after it.
-	Kinds uint8 `cbor:"5,keyasint,omitempty" since:"50,notify"`
+	Kinds uint8 `cbor:"5,keyasint,omitempty"`
 	// Updates counts the partial recoveries that were sent without a long pause. Messages omits them.
-	Updates int `cbor:"6,keyasint,omitempty" since:"50,notify"`
+	Updates int `cbor:"6,keyasint,omitempty"`
 }
 
 // Unsteady reports whether the job is reported in summaries.
@@ -73,11 +73,11 @@ type JobReport struct {
 
 // ReportProblems is the command that notifies channels of the changes in their jobs' problems.
 type ReportProblems struct {
-	Jobs []JobReport `cbor:"1,keyasint,omitempty" since:"46,notify"`
+	Jobs []JobReport `cbor:"1,keyasint,omitempty"`
 	// Remind lists the channels that get all of their open alerts again.
-	Remind []string `cbor:"2,keyasint,omitempty" since:"46,remind"`
+	Remind []string `cbor:"2,keyasint,omitempty"`
 	// Resume lists the jobs that have suspended failures to open again.
-	Resume []Resumption `cbor:"3,keyasint,omitempty" since:"50,notify"`
+	Resume []Resumption `cbor:"3,keyasint,omitempty"`
 }
 
 // Code implements [Command].

@@ -4,18 +4,18 @@ package fsm
 // state with each Retain command.
 type DiskLimit struct {
 	// Bytes is the limit on stored output that is in effect.
-	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"`
+	Bytes int64 `cbor:"1,keyasint,omitempty"`
 	// Node names the node whose small disk keeps the limit below output_total. It is set only if that causes output to
 	// be deleted.
-	Node string `cbor:"2,keyasint,omitempty" since:"-"`
+	Node string `cbor:"2,keyasint,omitempty"`
 	// Allows is how many bytes fit on the disk of Node. It is set only if the stored output already exceeds that. The
 	// limit in effect is then not lowered any further.
-	Allows int64 `cbor:"3,keyasint,omitempty" since:"-"`
+	Allows int64 `cbor:"3,keyasint,omitempty"`
 	// LowerTo is a lower limit that is not in effect yet. It is set when the stored output no longer fits on the disks
 	// of most nodes, and takes effect after history_delay.
-	LowerTo int64 `cbor:"4,keyasint,omitempty" since:"-"`
+	LowerTo int64 `cbor:"4,keyasint,omitempty"`
 	// SinceMillis is when the delay for LowerTo began.
-	SinceMillis int64 `cbor:"5,keyasint,omitempty" since:"-"`
+	SinceMillis int64 `cbor:"5,keyasint,omitempty"`
 }
 
 // differsSignificantlyFrom reports whether d differs enough from other to justify a log entry. Small differences are

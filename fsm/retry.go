@@ -16,7 +16,7 @@ import (
 
 // RetryRuns is the command that retries failed runs, given by their numbers. It ignores a run whose retry is not due.
 type RetryRuns struct {
-	Runs []uint64 `cbor:"1,keyasint" since:"34,retry"`
+	Runs []uint64 `cbor:"1,keyasint"`
 }
 
 func (c *RetryRuns) apply(a *applier) any {

@@ -49,7 +49,7 @@ type Rules6 struct{}
 // Rules7 is the command that activates version 7 of the rules. Each change has a method at the end of this file.
 type Rules7 struct {
 	// FailedStates completes the failures from before Rules6, which didn't record Salt states (see [Store.NewRules7]).
-	FailedStates []failedSaltStates `cbor:"1,keyasint,omitempty" since:"50,the upgrade"`
+	FailedStates []failedSaltStates `cbor:"1,keyasint,omitempty"`
 }
 
 // Rules8 is the command that activates version 8 of the rules. Each change has a method at the end of this file.

@@ -35,7 +35,7 @@ func TestRulesAreActivatedByTheirCommand(t *testing.T) {
 // Older versions silently ignore fields that they don't know, so each new field needs a `since` tag (see
 // internal/model/since). A struct that is encoded as an array must not get new fields at all.
 //
-// When new rules are added, delete the golden file and regenerate it with -update.
+// When new rules are added or tags are deleted, delete the golden file and regenerate it with -update.
 func TestNewFieldsHaveSinceTags(t *testing.T) {
 	var lines []string
 	seen := map[reflect.Type]bool{}

@@ -68,7 +68,7 @@ type Token struct {
 	RevokedMillis int64  `cbor:"8,keyasint,omitempty"` // 0 = not revoked
 	RevokedBy     string `cbor:"9,keyasint,omitempty"`
 	// Groups limits an operator token to the jobs in these groups. If it is empty, the token applies to all jobs.
-	Groups []string `cbor:"10,keyasint,omitempty" since:"29,a role that is limited to groups"`
+	Groups []string `cbor:"10,keyasint,omitempty"`
 }
 
 // ValidAt reports whether the token is neither revoked nor expired at the given time, in Unix milliseconds.

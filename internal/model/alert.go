@@ -64,7 +64,7 @@ type Alert struct {
 	// window.
 	Name string `cbor:"6,keyasint,omitempty"`
 	// Sources has labels, such as "check=disk" and "node=sp-1", for the findings behind an alert about the cluster.
-	Sources []string `cbor:"7,keyasint,omitempty" json:"-" since:"51,the sources of alerts"`
+	Sources []string `cbor:"7,keyasint,omitempty" json:"-"`
 }
 
 // JobAlert is an [Alert] together with the name and group of its job. The job name is empty for an alert about the
@@ -91,9 +91,9 @@ type Channel struct {
 	From   string   `json:"from,omitempty"`
 	To     []string `json:"to,omitempty"`
 	// Remind is how often the channel gets its open alerts again, or 0 if it doesn't.
-	Remind time.Duration `json:"remind,omitempty" since:"46,remind"`
+	Remind time.Duration `json:"remind,omitempty"`
 	// KnownLabel adds a label in Alertmanager to the alerts of jobs that are marked as known.
-	KnownLabel bool `json:"known_label,omitempty" since:"50,known_label"`
+	KnownLabel bool `json:"known_label,omitempty"`
 	// Access says how nodes authenticate to the destination. Search servers use the same settings.
 	Access SearchAccess `json:"access,omitzero"`
 }

@@ -22,7 +22,7 @@ type Claim struct {
 	Cause string `cbor:"7,keyasint,omitempty"` // such as CauseTick
 	// DelayedRun is the number of the job's oldest run that waits because the nodes have too much work, or 0.
 	// Neither it nor a later run counts as hanging.
-	DelayedRun uint64 `cbor:"8,keyasint,omitempty" since:"50,the backlog"`
+	DelayedRun uint64 `cbor:"8,keyasint,omitempty"`
 }
 
 // The possible values of [Claim.Cause] and [Run.Cause], which record why a run was started.

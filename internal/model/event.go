@@ -211,8 +211,6 @@ func (e *Event) CanceledBy() string { return e.Name }
 
 // FeedReader holds the position and status of one reader of the change feed. A reader delivers events to a destination
 // such as a search server. This record is replicated, so a new leader continues from the same position.
-//
-// Fields with a "since" struct tag are unknown to older versions of Saltpeter.
 type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
@@ -229,9 +227,9 @@ type FeedReader struct {
 	Problem string `cbor:"7,keyasint,omitempty"`
 	Since   int64  `cbor:"8,keyasint,omitempty"`
 	// RefusedMillis is the time when the destination last rejected an event.
-	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
+	RefusedMillis int64 `cbor:"9,keyasint,omitempty"`
 	// NotTold holds the sequence numbers of the most recently rejected events.
-	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
+	NotTold RecentNumbers `cbor:"10,keyasint,omitempty"`
 }
 
 // The names of the change feed readers that don't belong to a notification channel.

@@ -23,23 +23,23 @@ import (
 type Job struct {
 	Name  string `json:"name"`
 	Group string `json:"group"`
-	// Description is free text for people. It has no effect on runs, so older nodes may ignore it.
-	Description string `json:"description,omitempty" since:"-"`
+	// Description is free text for people. It has no effect on runs.
+	Description string `json:"description,omitempty"`
 
 	Schedule Schedule `json:"schedule"`
 
 	// Command is the shell command. If Function is set, Command is only for display.
 	Command string `json:"command"`
 	// Function is a Salt function and its arguments, written as they would follow salt-call in a shell.
-	Function string            `json:"function,omitempty" since:"42,function"`
+	Function string            `json:"function,omitempty"`
 	Cwd      string            `json:"cwd,omitempty"`
 	User     string            `json:"user,omitempty"`
 	Env      map[string]string `json:"env,omitempty"`
 	// Shell is [ShellCmd], [ShellPowerShell], [ShellPwsh], or empty for /bin/sh. If it is set, UseWrapper is false.
-	Shell string `json:"shell,omitempty" since:"42,shell"`
+	Shell string `json:"shell,omitempty"`
 	// Secrets lists the environment variables whose values each machine looks up locally.
-	Secrets map[string]Secret `json:"secrets,omitempty" since:"38,secrets"`
-	Limits  Limits            `json:"limits,omitempty" since:"38,limits"`
+	Secrets map[string]Secret `json:"secrets,omitempty"`
+	Limits  Limits            `json:"limits,omitempty"`
 
 	// Targets holds a single target expression, or the machine names if TargetType is "list".
 	Targets []string `json:"targets"`
@@ -50,46 +50,46 @@ type Job struct {
 	Batch           Batch  `json:"batch,omitzero"`
 	// Splay is the period over which the machines' start times are spread. If it is 0, all machines start at once. See
 	// [Job.SplayDelay].
-	Splay time.Duration `json:"splay,omitempty" since:"34,splay"`
+	Splay time.Duration `json:"splay,omitempty"`
 
 	// Unreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
 	// unreachable machine is a failure. With 100%, unreachable machines are always ignored.
-	Unreachable Share `json:"unreachable,omitempty" since:"29,unreachable"`
+	Unreachable Share `json:"unreachable,omitempty"`
 	// Success is the share of machines that must succeed for the run to succeed. Skipped machines don't count. With 0,
 	// all must succeed.
-	Success Share `json:"success,omitempty" since:"29,success"`
+	Success Share `json:"success,omitempty"`
 	// StopAfter is the number or share of failed machines at which no more batches are launched.
-	StopAfter MachineLimit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
+	StopAfter MachineLimit `json:"stop_after_failures,omitzero"`
 	// Reboot extends each machine's turn until it has rebooted. It may be nil.
-	Reboot *Reboot `json:"reboot,omitempty" since:"50,reboot"`
+	Reboot *Reboot `json:"reboot,omitempty"`
 
-	Retry Retry `json:"retry,omitzero" since:"34,retry"`
+	Retry Retry `json:"retry,omitzero"`
 	// CatchUp lets a machine that was unreachable at the scheduled time run the job later. It is the longest such
 	// delay, or 0 to disable late runs.
-	CatchUp time.Duration `json:"catch_up,omitempty" since:"42,catch_up"`
+	CatchUp time.Duration `json:"catch_up,omitempty"`
 
 	// After names a job whose success starts this job, in addition to this job's own schedule.
-	After string `json:"after,omitempty" since:"34,after"`
+	After string `json:"after,omitempty"`
 	// AfterAll is used instead of After when this job depends on several jobs. This job starts once each of them has
 	// succeeded since this job's last start.
-	AfterAll []string `json:"after_all,omitempty" since:"38,several jobs in after"`
+	AfterAll []string `json:"after_all,omitempty"`
 	// AfterFailure names a job whose failure starts this job.
-	AfterFailure string `json:"after_failure,omitempty" since:"38,after_failure"`
+	AfterFailure string `json:"after_failure,omitempty"`
 
 	// Parameters maps each variable that a manual run may set to a pattern that the whole value must match. The Env
 	// field holds the defaults. A parameter without a default is required.
-	Parameters map[string]string `json:"parameters,omitempty" since:"38,parameters"`
+	Parameters map[string]string `json:"parameters,omitempty"`
 	// ParameterDescriptions maps some of the parameters to a line of text for the user who enters a value.
-	ParameterDescriptions map[string]string `json:"parameter_descriptions,omitempty" since:"42,parameter descriptions"`
+	ParameterDescriptions map[string]string `json:"parameter_descriptions,omitempty"`
 
 	// Uses names the resources that the job needs. Each machine holds one slot of each resource for as long as the
 	// command may be running there.
-	Uses []string `json:"uses,omitempty" since:"38,uses"`
+	Uses []string `json:"uses,omitempty"`
 	// Queue selects what happens when the job is due while its previous run is still active. It is [QueueWait],
 	// [QueueReplace], or empty to skip the new run.
-	Queue string `json:"queue,omitempty" since:"38,overlap: wait or replace"`
+	Queue string `json:"queue,omitempty"`
 	// StartWithin is how long a run or a machine may wait for its turn to start, or 0 for no limit.
-	StartWithin time.Duration `json:"start_within,omitempty" since:"38,start_within"`
+	StartWithin time.Duration `json:"start_within,omitempty"`
 
 	Timeout     time.Duration `json:"timeout,omitempty"`      // 0 = none
 	SoftTimeout time.Duration `json:"soft_timeout,omitempty"` // 0 = none; only logs and alerts
@@ -101,7 +101,7 @@ type Job struct {
 	AllowOverlap bool `json:"allow_overlap,omitempty"`
 	// Overlap is [OverlapMachine] to check for overlap on each machine separately. If it is empty, the whole previous
 	// run must have finished.
-	Overlap string `json:"overlap,omitempty" since:"34,overlap"`
+	Overlap string `json:"overlap,omitempty"`
 	// Lockfile is the path of the job's lock file. If it is empty, the wrapper uses its default for the job.
 	Lockfile string `json:"lockfile,omitempty"`
 	// WaitForChildren keeps the run active until the command's child processes have closed its output too.
@@ -110,20 +110,20 @@ type Job struct {
 	OutputLimit int64 `json:"output_limit"`
 
 	// Notify names the channels that are notified about the job.
-	Notify []string `json:"notify,omitempty" since:"34,notify"`
+	Notify []string `json:"notify,omitempty"`
 	// NotifyAfter is the number of consecutive failures at which notifications begin. With 0, they begin at the first.
-	NotifyAfter int `json:"notify_after,omitempty" since:"34,notify_after"`
+	NotifyAfter int `json:"notify_after,omitempty"`
 	// NotifyOutput names the channels that receive the output of the job's successful machines.
-	NotifyOutput []string `json:"notify_output,omitempty" since:"42,notify_output"`
+	NotifyOutput []string `json:"notify_output,omitempty"`
 	// FinishWithin is how long after its scheduled time the job must be finished before users are alerted. With 0,
 	// there is no alert.
-	FinishWithin time.Duration `json:"finish_within,omitempty" since:"34,finish_within"`
+	FinishWithin time.Duration `json:"finish_within,omitempty"`
 	// HeartbeatURL is called after each success of the job.
-	HeartbeatURL string `json:"heartbeat_url,omitempty" since:"34,heartbeat_url"`
+	HeartbeatURL string `json:"heartbeat_url,omitempty"`
 
 	// OneOff reports whether this is a single command that a user runs, rather than a job from the configuration files.
 	// Such a command has the job name [ExecJob].
-	OneOff bool `json:"one_off,omitempty" since:"38,spctl exec"`
+	OneOff bool `json:"one_off,omitempty"`
 
 	// UseWrapper runs the command under sp_wrapper, the program that supervises it on each machine.
 	UseWrapper      bool   `json:"use_wrapper"`
@@ -199,18 +199,18 @@ type Schedule struct {
 	Written string `json:"written,omitempty"`
 
 	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
-	Every string `json:"every,omitempty" since:"38,every"`
+	Every string `json:"every,omitempty"`
 	// Except lists the days on which the job is not due. Days from a calendar are in parentheses after its name, as in
 	// "holidays(25 dec,2027-03-26),2026-12-24".
-	Except string `json:"except,omitempty" since:"38,except"`
-	// LastWorking reports whether the day-of-month field uses LW (last working day), which older versions can't read.
-	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
-	// PackedDays reports whether Except contains a compressed list of days, which older versions can't read.
-	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
+	Except string `json:"except,omitempty"`
+	// LastWorking reports whether the day-of-month field uses LW (last working day). Job digests include it.
+	LastWorking bool `json:"last_working,omitempty"`
+	// PackedDays reports whether Except contains a compressed list of days.
+	PackedDays bool `json:"packed_days,omitempty"`
 
 	// More holds the entries after the first if "schedule" is a list, as one line of seven fields each. It is a string
 	// so that schedules can be compared.
-	More string `json:"more,omitempty" since:"51,a list of schedules"`
+	More string `json:"more,omitempty"`
 }
 
 // Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value

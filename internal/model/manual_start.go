@@ -11,13 +11,13 @@ type StartRequest struct {
 	// Parent is the ID of the run that the new run repeats, if any.
 	Parent string `cbor:"5,keyasint,omitempty"`
 	// Parameters holds variables for the command, which the caller must have validated.
-	Parameters map[string]string `cbor:"6,keyasint,omitempty" since:"38,parameters"`
+	Parameters map[string]string `cbor:"6,keyasint,omitempty"`
 	// Digest identifies the job definition against which the parameters were validated. The request is rejected if
 	// another definition is active.
-	Digest string `cbor:"7,keyasint,omitempty" since:"38,parameters"`
+	Digest string `cbor:"7,keyasint,omitempty"`
 	// At is the time at which to start, in Unix seconds, or 0 to start now. If it is set, the request creates a
 	// [PlannedStart]. The idempotency key then stays valid until 24 hours after the planned start has ended.
-	At int64 `cbor:"8,keyasint,omitempty" since:"42,spctl start --at"`
+	At int64 `cbor:"8,keyasint,omitempty"`
 }
 
 // PlannedStart is a manual start that was requested for a later time. When it is due, it is replaced by a run with the

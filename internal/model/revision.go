@@ -47,10 +47,10 @@ type PastRevision struct {
 // SettingChange says how a revision changes one setting or notification channel. It never contains a value.
 type SettingChange struct {
 	// Type is "setting" or "channel".
-	Type string `json:"type" cbor:"1,keyasint,omitempty" since:"-"`
-	Name string `json:"name" cbor:"2,keyasint,omitempty" since:"-"`
+	Type string `json:"type" cbor:"1,keyasint,omitempty"`
+	Name string `json:"name" cbor:"2,keyasint,omitempty"`
 	// Kind is "added", "changed" or "removed".
-	Kind string `json:"kind" cbor:"3,keyasint,omitempty" since:"-"`
+	Kind string `json:"kind" cbor:"3,keyasint,omitempty"`
 }
 
 // Subject returns the type and the name, such as "channel ops".
@@ -83,6 +83,6 @@ type FileMaintenance struct {
 	Global   bool     `json:"global" cbor:"1,keyasint,omitempty"`
 	Machines []string `json:"machines,omitempty" cbor:"2,keyasint,omitempty"`
 	// Groups lists groups of jobs.
-	Groups []string `json:"groups,omitempty" cbor:"3,keyasint,omitempty" since:"29,groups in saltpeter_maintenance"`
-	Jobs   []string `json:"jobs,omitempty" cbor:"4,keyasint,omitempty" since:"29,jobs in saltpeter_maintenance"`
+	Groups []string `json:"groups,omitempty" cbor:"3,keyasint,omitempty"`
+	Jobs   []string `json:"jobs,omitempty" cbor:"4,keyasint,omitempty"`
 }

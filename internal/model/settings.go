@@ -60,43 +60,43 @@ type Settings struct {
 	OutputTotal    int64         `json:"output_total"`    // bytes of output kept across all runs
 	FeedTotal      int64         `json:"feed_total"`      // bytes of events kept in the change feed
 	// HistoryDelay is 0 if the default applies. Use [Settings.DeletionDelay] to read it.
-	HistoryDelay time.Duration `json:"history_delay,omitempty" since:"42,history_delay"`
+	HistoryDelay time.Duration `json:"history_delay,omitempty"`
 
 	Elasticsearch      string `json:"elasticsearch,omitempty"`
 	ElasticsearchIndex string `json:"elasticsearch_index,omitempty"`
 	Opensearch         string `json:"opensearch,omitempty"`
 	OpensearchIndex    string `json:"opensearch_index,omitempty"`
 
-	ElasticsearchAccess SearchAccess `json:"elasticsearch_access,omitzero" since:"29,elasticsearch_access"`
-	OpensearchAccess    SearchAccess `json:"opensearch_access,omitzero" since:"29,opensearch_access"`
+	ElasticsearchAccess SearchAccess `json:"elasticsearch_access,omitzero"`
+	OpensearchAccess    SearchAccess `json:"opensearch_access,omitzero"`
 	// ClusterName is the cluster's display name.
-	ClusterName string `json:"cluster_name,omitempty" since:"-"`
+	ClusterName string `json:"cluster_name,omitempty"`
 	// PublicURL is the address at which users reach the web UI, without a trailing slash. All links begin with it.
-	PublicURL string `json:"public_url,omitempty" since:"-"`
+	PublicURL string `json:"public_url,omitempty"`
 
 	// Shadow reports that another scheduler still runs the jobs, so this cluster must not start them. TakenOver lists
 	// the exceptions: the job groups that this cluster already runs.
-	Shadow    bool     `json:"shadow,omitempty" since:"34,shadow"`
-	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // group names; may contain wildcards
+	Shadow    bool     `json:"shadow,omitempty"`
+	TakenOver []string `json:"taken_over,omitempty"` // group names; may contain wildcards
 
 	// APITLSCert and APITLSKey are the paths, on every node, of the API's TLS certificate chain and private key. If
 	// they are empty, the cluster issues a certificate.
-	APITLSCert string `json:"api_tls_cert,omitempty" since:"-"`
-	APITLSKey  string `json:"api_tls_key,omitempty" since:"-"`
+	APITLSCert string `json:"api_tls_cert,omitempty"`
+	APITLSKey  string `json:"api_tls_key,omitempty"`
 
-	OIDC *OIDC `json:"oidc,omitempty" since:"-"` // nil if users can sign in only with tokens
+	OIDC *OIDC `json:"oidc,omitempty"` // nil if users can sign in only with tokens
 
 	// NoneWaits disables standby wrappers, which are started in advance and wait for launches. Every launch then starts
 	// new wrappers.
-	NoneWaits bool `json:"none_waits,omitempty" since:"34,waiting_wrappers: false"`
+	NoneWaits bool `json:"none_waits,omitempty"`
 	// Channels lists the notification channels, sorted by name.
-	Channels []Channel `json:"saltpeter_notify,omitempty" since:"34,saltpeter_notify"`
+	Channels []Channel `json:"saltpeter_notify,omitempty"`
 	// Notify names the channels that receive alerts about the cluster itself.
-	Notify []string `json:"notify,omitempty" since:"34,notify"`
+	Notify []string `json:"notify,omitempty"`
 	// MinVoters is the number of voters that is enough for a cluster that has had three. 0 means three.
-	MinVoters int `json:"min_voters,omitempty" since:"-"`
+	MinVoters int `json:"min_voters,omitempty"`
 
-	Resources map[string]Resource `json:"resources,omitempty" since:"38,resources"`
+	Resources map[string]Resource `json:"resources,omitempty"`
 
 	// Written is saltpeter_config as merged from the configuration files, converted to JSON. The /config route shows
 	// it.
@@ -279,19 +279,19 @@ type SearchAccess struct {
 // OIDC configures sign-in through an OpenID Connect provider. It does not contain the client secret. Instead, it names
 // the file or environment variable from which each node reads the secret.
 type OIDC struct {
-	Issuer string `json:"issuer" since:"-"`
+	Issuer string `json:"issuer"`
 	// URL is the address at which browsers reach the web UI. If it is empty, the address is taken from the request.
-	URL      string `json:"url,omitempty" since:"-"`
-	ClientID string `json:"client_id" since:"-"`
+	URL      string `json:"url,omitempty"`
+	ClientID string `json:"client_id"`
 	// SecretFile and SecretEnv are alternative sources of the client secret. Both are empty for a public client.
-	SecretFile string `json:"client_secret_file,omitempty" since:"-"`
-	SecretEnv  string `json:"client_secret_env,omitempty" since:"-"`
+	SecretFile string `json:"client_secret_file,omitempty"`
+	SecretEnv  string `json:"client_secret_env,omitempty"`
 	// CAFile is a PEM file. If it is empty, the system's CAs are used.
-	CAFile string `json:"ca_file,omitempty" since:"-"`
+	CAFile string `json:"ca_file,omitempty"`
 	// Scopes lists the scopes to request in addition to openid, profile and email.
-	Scopes      []string `json:"scopes,omitempty" since:"-"`
-	NameClaim   string   `json:"name_claim" since:"-"`
-	GroupsClaim string   `json:"groups_claim" since:"-"`
+	Scopes      []string `json:"scopes,omitempty"`
+	NameClaim   string   `json:"name_claim"`
+	GroupsClaim string   `json:"groups_claim"`
 	// Roles maps the provider's groups to roles. The group "*" matches every user.
-	Roles map[string]string `json:"roles" since:"-"`
+	Roles map[string]string `json:"roles"`
 }

@@ -249,5 +249,5 @@ type TargetEnd struct {
 	State TargetState `cbor:"3,keyasint"`
 	Text  string      `cbor:"4,keyasint,omitempty"`
 	// Step is the step of a reboot that the target is expected to be in.
-	Step RebootStep `cbor:"5,keyasint,omitempty" since:"50,reboot"`
+	Step RebootStep `cbor:"5,keyasint,omitempty"`
 }

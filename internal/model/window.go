@@ -54,9 +54,9 @@ type Window struct {
 	Reason      string `cbor:"9,keyasint,omitempty"`
 	// Pattern reports whether Name contains wildcards. If so, the window covers all matching names, including names
 	// that are added later.
-	Pattern bool `cbor:"10,keyasint,omitempty" since:"29,maintenance with wildcards"`
+	Pattern bool `cbor:"10,keyasint,omitempty"`
 	// Planned reports whether the window begins at FromMillis rather than when it is committed.
-	Planned bool `cbor:"11,keyasint,omitempty" since:"29,planned maintenance"`
+	Planned bool `cbor:"11,keyasint,omitempty"`
 	// ListedAs is the former name of a renamed job, if the files put it under maintenance by that name.
 	ListedAs string `cbor:"12,keyasint,omitempty" since:"-"`
 	// Owner is the [Actor.Owner] who began the window, or ClusterOwner. It is empty for a window from the files, and

@@ -29,7 +29,7 @@ type WrapperInfo struct {
 	Remark string `cbor:"6,keyasint,omitempty"`
 	// InitStart is the start time of PID 1, which changes when a container boots. It is empty if the wrapper is too old
 	// for [Job.Reboot].
-	InitStart string `cbor:"7,keyasint,omitempty" since:"50,reboot"`
+	InitStart string `cbor:"7,keyasint,omitempty"`
 }
 
 // StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper is started in advance,

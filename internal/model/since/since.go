@@ -1,6 +1,6 @@
 // Package since finds the fields of a value that are set but unknown to older versions. It starts no goroutines.
 //
-// A field that was added after the first release has a tag such as `since:"29,unreachable"`. The number is the code of
+// A field that was added after the minimum rules has a tag such as `since:"54,unreachable"`. The number is the code of
 // the Raft command that introduced the field (see fsm/rules.go), and the text is the name to show to users.
 package since
 
