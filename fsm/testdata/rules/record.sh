@@ -12,13 +12,7 @@ trap 'rm -rf "$release"' EXIT
 
 git archive "$2" | tar -x -C "$release"
 rm -rf "$release/internal/test/pinned"
-mkdir -p "$release/internal/test"
 cp -r internal/test/pinned "$release/internal/test"
-if [ ! -d "$release/internal/test/crashfs" ]; then # before d080422, outlog had the in-memory file system
-	constructor=$(grep -rhoE 'New(CrashFS|Lossy)\b' "$release/internal/outlog" | sort | head -n 1)
-	sed -i "s,internal/test/crashfs,internal/outlog,; s/crashfs\.New/outlog.$constructor/" \
-		"$release/internal/test/pinned/pinned.go"
-fi
 
 go run ./internal/test/pinned/generate "$1" "$release/logs"
 go=$(integration/find-go "$release")

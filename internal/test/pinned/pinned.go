@@ -1,6 +1,6 @@
 // Package pinned replays recorded Raft logs, and hashes what the state machine makes of each entry.
 //
-// fsm/testdata/rules/record.sh copies this package into released versions, so it may only use what all of them have.
+// fsm/testdata/rules/record.sh copies this package into a release, so it may only use what that release has.
 package pinned
 
 import (
@@ -15,6 +15,7 @@ import (
 	"reflect"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )

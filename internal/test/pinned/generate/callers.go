@@ -22,9 +22,6 @@ var callers = []fsm.Envelope{
 
 // applyAsUser applies a user's command, and returns its result. Sometimes a node then repeats an earlier command.
 func (w *world) applyAsUser(c fsm.Command) any {
-	if w.maxCode < fsm.CodeRules5 {
-		return w.apply(c)
-	}
 	sent := request{callers[0], c}
 	if w.has("several users", 50) {
 		sent.envelope = pick(w, callers...)

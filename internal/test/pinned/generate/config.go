@@ -25,11 +25,9 @@ func (w *world) configure() {
 	if w.chance(10) {
 		config.Maintenance = model.FileMaintenance{Global: w.chance(30), Machines: machines[:1]}
 	}
-	if w.maxCode >= fsm.CodeRules2 {
-		config.Pushed = w.chance(30)
-		config.From = w.store.View().Revision().Number
-		config.By = pick(w, "", "bob")
-	}
+	config.Pushed = w.chance(30)
+	config.From = w.store.View().Revision().Number
+	config.By = pick(w, "", "bob")
 	w.activateJobs(config, w.settings(), slices.DeleteFunc(w.jobs(), func(*model.Job) bool { return w.chance(15) }))
 }
 
@@ -39,7 +37,7 @@ func (w *world) activateJobs(config *fsm.ApplyConfig, settings model.Settings, j
 	config.Last = true
 	config.FilesDigest = "f"
 	config.Settings = must(json.Marshal(settings))
-	if w.hasSince(fsm.CodeRules7, "files of revisions", 50) {
+	if w.has("files of revisions", 50) {
 		config.Files = []string{"a.yaml", w.newID() + ".yaml"}
 		config.SettingChanges = []model.SettingChange{{Type: "channel", Name: "ops", Kind: "changed"}}
 	}
@@ -57,27 +55,23 @@ func (w *world) activateJobs(config *fsm.ApplyConfig, settings model.Settings, j
 
 func (w *world) settings() model.Settings {
 	s := model.DefaultSettings()
-	if w.maxCode >= fsm.CodeRules2 {
-		s.Channels = []model.Channel{{Name: "ops", Kind: model.ChannelWebhook}}
-		s.Notify = []string{"ops"}
-		s.Shadow = len(w.entries) > 2 && w.chance(15)
-	}
-	if w.maxCode >= fsm.CodeRules2 && w.chance(70) {
+	s.Channels = []model.Channel{{Name: "ops", Kind: model.ChannelWebhook}}
+	s.Notify = []string{"ops"}
+	s.Shadow = len(w.entries) > 2 && w.chance(15)
+	if w.chance(70) {
 		s.Channels = append(s.Channels, model.Channel{Name: "pager", Kind: model.ChannelWebhook})
 	}
-	if w.maxCode >= fsm.CodeRules6 && w.has("reminders", 30) {
+	if w.has("reminders", 30) {
 		s.Channels[0].Remind = time.Minute
 	}
-	if w.hasSince(fsm.CodeRules7, "known_label", 30) {
+	if w.has("known_label", 30) {
 		s.Channels[0].KnownLabel = true
 	}
-	if w.maxCode >= fsm.CodeRules3 {
-		s.Resources = map[string]model.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
-		if w.has("limit on all jobs", 10) {
-			s.Resources["*"] = model.Resource{Most: 2, Each: w.chance(30)}
-		}
+	s.Resources = map[string]model.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
+	if w.has("limit on all jobs", 10) {
+		s.Resources["*"] = model.Resource{Most: 2, Each: w.chance(30)}
 	}
-	if w.hasSince(fsm.CodeRules9, "min_voters", 20) {
+	if w.has("min_voters", 20) {
 		s.MinVoters = 2
 	}
 	if w.has("retention", 25) {
@@ -98,7 +92,7 @@ func (w *world) jobs() []*model.Job {
 			*a = changed
 		}
 	}
-	if a.Schedule.Written == "" && w.hasSince(fsm.CodeRules8, "list of schedules", 20) {
+	if a.Schedule.Written == "" && w.has("list of schedules", 20) {
 		a.Schedule.Min = "0-29"
 		a.Schedule.More = pick(w, "* 30-59 * * * * *", "* 30-44 * * * * *\n* 45-59 * * * * *")
 	}
@@ -107,10 +101,10 @@ func (w *world) jobs() []*model.Job {
 	if w.has("after", 45) {
 		b := newJob("b")
 		b.After, b.Notify, b.AllowOverlap = "a", []string{"ops"}, w.has("followers overlap", 50)
-		if w.maxCode >= fsm.CodeRules3 && w.has("followers wait", 30) && !b.AllowOverlap {
+		if w.has("followers wait", 30) && !b.AllowOverlap {
 			b.Queue = model.QueueWait
 		}
-		if w.maxCode >= fsm.CodeRules3 && w.has("after all", 25) {
+		if w.has("after all", 25) {
 			b.After, b.AfterAll = "", []string{"a", "d"}
 		}
 		jobs = append(jobs, b)

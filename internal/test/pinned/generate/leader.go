@@ -46,7 +46,7 @@ func (w *world) tick(job string) {
 	}
 	w.now += 3000
 	claim := model.Claim{Job: job, Digest: status.Digest, Tick: w.now / 1000, Cause: model.CauseTick}
-	if w.hasSince(fsm.CodeRules7, "backlog", 20) && w.chance(50) {
+	if w.has("backlog", 20) && w.chance(50) {
 		claim.DelayedRun = w.pickRun().Num
 		claim.Skip = pick(w, 0, 0, model.SkipOverload)
 	}
@@ -56,10 +56,10 @@ func (w *world) tick(job string) {
 		earlier.Tick -= 2
 		earlier.Cause = model.CauseMisfire
 		earlier.Skip = pick(w, 0, model.SkipMissed, model.SkipMissed, model.SkipNoLauncher)
-		if w.maxCode >= fsm.CodeRules3 && w.chance(15) {
+		if w.chance(15) {
 			earlier.Skip = model.SkipChanged
 		}
-		if w.hasSince(fsm.CodeRules8, "recoveries", 50) && w.chance(40) {
+		if w.has("recoveries", 50) && w.chance(40) {
 			earlier.Skip = model.SkipRecovered
 		}
 		earlier.Last, earlier.Count = earlier.Tick+1, 2
@@ -81,7 +81,7 @@ func (w *world) fireTimers() {
 	if overdue := alerts.OverdueRuns(w.store.View(), time.UnixMilli(w.now)); overdue != nil {
 		w.apply(overdue)
 	}
-	if w.hasSince(fsm.CodeRules7, "impatient leader", 30) && w.chance(10) {
+	if w.has("impatient leader", 30) && w.chance(10) {
 		runs := []uint64{w.pickRun().Num}
 		w.apply(pick(w, &fsm.MarkLate{Failing: runs}, &fsm.MarkLate{Hanging: runs}))
 	}
@@ -115,7 +115,7 @@ func (w *world) advanceRun(num uint64) {
 		})
 		w.apply(end)
 	case !w.canLaunch(r):
-	case w.hasSince(fsm.CodeRules8, "held machines", 40) && w.chance(30):
+	case w.has("held machines", 40) && w.chance(30):
 		w.endWaitingMachine(num)
 	case job.UseWrapper:
 		w.apply(&fsm.LaunchBatch{Run: num, Batch: len(r.Batches)})
@@ -147,7 +147,7 @@ func (w *world) setTargets(r *model.Run, job *model.Job) {
 	switch {
 	case len(r.Machines) > 0:
 		c.Machines = slices.Clone(r.Machines)
-		if w.hasSince(fsm.CodeRules7, "machines leave", 50) && !slices.Contains(r.Machines, "m3") {
+		if w.has("machines leave", 50) && !slices.Contains(r.Machines, "m3") {
 			c.Left = []string{"m3"}
 		}
 	case r.Job != "a":
@@ -163,7 +163,7 @@ func (w *world) setTargets(r *model.Run, job *model.Job) {
 			c.Down = pick(w, []int{0}, []int{1}, []int{0, 1, 2})
 		}
 	}
-	c.Launch = w.maxCode >= fsm.CodeRules5 && job.UseWrapper && job.Splay == 0 && len(job.Uses) == 0 && w.chance(70)
+	c.Launch = job.UseWrapper && job.Splay == 0 && len(job.Uses) == 0 && w.chance(70)
 	w.apply(c)
 }
 
@@ -201,7 +201,7 @@ func (w *world) advanceMachine() {
 	}
 
 	t := pick(w, open...)
-	if w.hasSince(fsm.CodeRules8, "stopped rollouts", 50) && w.chance(12) {
+	if w.has("stopped rollouts", 50) && w.chance(12) {
 		w.stopRollout(t.Ref.Run)
 	}
 	switch {
@@ -217,16 +217,16 @@ func (w *world) advanceMachine() {
 func (w *world) startCommand(t model.Target) {
 	t.Nonce = model.Nonce{1}
 	wrapper := model.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b"}
-	if w.maxCode >= fsm.CodeRules7 && w.chance(97) {
+	if w.chance(97) {
 		wrapper.InitStart = "1"
 	}
 	ask := &fsm.StartTarget{Ask: model.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
 	started := model.Update{Kind: model.UpdateStarted}
-	if w.hasSince(fsm.CodeRules7, "durations", 50) {
+	if w.has("durations", 50) {
 		started.AtMillis = pick[uint64](w, 0, 0, 7000)
 	}
 	switch {
-	case w.hasSince(fsm.CodeRules7, "rollbacks", 15) && w.chance(20):
+	case w.has("rollbacks", 15) && w.chance(20):
 		w.apply(ask, report(t, model.Update{Kind: model.UpdateDeclined, Cause: model.EndRepeated}))
 	case w.has("machines down", 60) && w.chance(30):
 		w.apply(endTarget(t, pick(w, model.Unreachable, model.Unreachable, model.Unreachable,
@@ -253,7 +253,7 @@ func (w *world) continueCommand(t model.Target) {
 	switch {
 	case w.has("lost machines", 45) && !t.State.Final() && w.chance(35):
 		w.apply(endTarget(t, model.Lost))
-	case w.has("reboots", 40) && w.maxCode >= fsm.CodeRules3 && w.chance(25):
+	case w.has("reboots", 40) && w.chance(25):
 		w.apply(endTarget(t, model.Failed))
 	case t.Back && w.chance(30): // silent again
 		w.apply(endTarget(t, t.State))
@@ -275,7 +275,7 @@ func (w *world) continueCommand(t model.Target) {
 
 func (w *world) result(t model.Target) model.Update {
 	result := model.Update{Kind: model.UpdateResult, Seq: max(t.NextSeq, 1)}
-	if w.hasSince(fsm.CodeRules7, "durations", 50) {
+	if w.has("durations", 50) {
 		result.AtMillis = pick[uint64](w, 10, 3000, 20_000)
 	}
 	switch {

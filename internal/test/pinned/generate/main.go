@@ -21,10 +21,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/pinned"
 )
 
+const (
+	// oldestVersion is the version of the minimum rules. All of its features are used without a check.
+	oldestVersion = 9
+	// logCount and logLength keep the files small and the test fast.
+	logCount  = 270
+	logLength = 210
+)
+
 func main() {
 	version := must(strconv.Atoi(os.Args[1]))
-	// Later versions have more features to combine. The limit keeps the files small and the test fast.
-	logs := make([]pinned.Log, min(60+30*version, 270))
+	if version < oldestVersion {
+		panic("these rules are too old to generate logs for")
+	}
+	logs := make([]pinned.Log, logCount)
 	for i := range logs {
 		logs[i].Entries = generateLog(version, i)
 	}
@@ -53,15 +63,15 @@ func generateLog(version, seed int) [][]byte {
 		features: make(map[string]bool),
 	}
 	active := version
-	if version > 0 && seed%4 == 0 { // this log upgrades in the middle
-		active = max(0, version-pick(w, 1, 1, 1, 2, 5))
+	if seed%4 == 0 { // this log upgrades in the middle
+		active = max(oldestVersion, version-pick(w, 1, 1, 1, 2))
 	}
 	w.activateRules(active)
 	w.apply(&fsm.InitCluster{ClusterID: "c"})
 	w.configure()
 
-	for length := min(70+20*version, 210); len(w.entries) < length; {
-		if active < version && len(w.entries) > length/2 {
+	for len(w.entries) < logLength {
+		if active < version && len(w.entries) > logLength/2 {
 			active = version
 			w.activateRules(active)
 		}
@@ -94,16 +104,7 @@ func (w *world) activateRules(version int) {
 	if version < len(rules) {
 		w.maxCode = rules[version].Code() - 1
 	}
-	if version == 7 {
-		w.apply(w.store.NewRules7())
-	} else if version > 0 {
-		w.apply(rules[version-1])
-	}
-}
-
-// hasSince is like has, for a feature that needs the given rules.
-func (w *world) hasSince(rules fsm.Code, feature string, percent int) bool {
-	return w.maxCode >= rules && w.has(feature, percent)
+	w.apply(rules[version-1])
 }
 
 // allows reports whether the active rules know every field that is set in v.

@@ -32,12 +32,12 @@ func (w *world) operate() {
 	case n < 82:
 	case n < 90 && w.has("restores", 15):
 		w.backUpOrRestore()
-	case n < 90 && w.hasSince(fsm.CodeRules8, "newer backups", 6):
+	case n < 90 && w.has("newer backups", 6):
 		w.restoreNewerBackup()
 	case n < 90:
-	case n < 94 && w.hasSince(fsm.CodeSetVoters, "voters", 30):
+	case n < 94 && w.has("voters", 30):
 		w.apply(&fsm.SetVoters{Count: pick(w, 1, 2, 2, 3, 3, 5)})
-	case n < 97 && w.hasSince(fsm.CodeRules9, "recovered history", 20):
+	case n < 97 && w.has("recovered history", 20):
 		w.recover()
 	case w.has("rare commands", 40):
 		w.applyRareCommand()
@@ -52,10 +52,10 @@ func (w *world) startManually() {
 	if r := w.pickRun(); r.ID != "" && w.chance(30) {
 		request.Job, request.Parent = r.Job, r.ID
 	}
-	if w.features["parameters"] && w.maxCode >= fsm.CodeRules3 && w.chance(60) {
+	if w.features["parameters"] && w.chance(60) {
 		request.Parameters = map[string]string{"p": pick(w, "1", "2")}
 	}
-	if w.has("planned starts", 50) && w.maxCode >= fsm.CodeRules5 && w.chance(60) {
+	if w.has("planned starts", 50) && w.chance(60) {
 		request.At = w.now/1000 + pick[int64](w, 0, 1, 5, 30, 30)
 	}
 	started, _ := w.applyAsUser(&fsm.StartRun{Request: request}).(fsm.RunStarted)
@@ -104,16 +104,13 @@ func (w *world) retain() {
 	var rounds []fsm.Command
 	for i := range pick[uint64](w, 1, 8) {
 		round := &fsm.Retain{Round: w.store.View().NextRetentionNumber() + i}
-		if w.maxCode >= fsm.CodeRules3 && w.has("small disk", 30) {
+		if w.has("small disk", 30) {
 			round.Output = 10
 		}
 		rounds = append(rounds, round)
 	}
 	w.apply(rounds...)
 
-	if w.maxCode < fsm.CodePackOutput {
-		return
-	}
 	nums, _ := w.store.View().RunsToPack(0, 0, 2)
 	for _, num := range nums {
 		if parts, _, err := w.store.BuildOutputPackParts(num); err == nil && len(parts) > 0 {
@@ -127,7 +124,7 @@ func (w *world) backUpOrRestore() {
 		w.backup = w.backUp()
 		return
 	}
-	if w.hasSince(fsm.CodeRules9, "foreign backups", 40) {
+	if w.has("foreign backups", 40) {
 		w.backup = w.newForeignBackup()
 	}
 	w.restore(w.backup)
@@ -199,17 +196,17 @@ func (w *world) applyRareCommand() {
 	}
 	token := model.Token{Name: "ann", Role: model.Role(1), Hash: model.Digest{1}}
 	alerts := []model.Alert{{Kind: model.AlertSalt}, {Kind: model.AlertMaintenance, Name: "m1"}}
-	if w.maxCode >= fsm.CodeRules5 && w.chance(50) {
+	if w.chance(50) {
 		alerts = append(alerts, model.Alert{Kind: model.AlertChannel, Name: "ops"})
 	}
-	if w.maxCode >= fsm.CodeRules7 && w.chance(50) {
+	if w.chance(50) {
 		alerts[1].Channels = []string{"pager"}
 	}
-	if w.maxCode >= fsm.CodeRules9 && w.chance(50) {
+	if w.chance(50) {
 		alerts = append(alerts, model.Alert{Kind: model.AlertVoters})
 	}
 	var host string
-	if w.maxCode >= fsm.CodeRules8 && w.chance(70) {
+	if w.chance(70) {
 		alerts[1].Sources = pick(w, []string{"check=disk"}, []string{"check=disk", "node=n"})
 		host = pick(w, "h1", "h2")
 	}

@@ -14,7 +14,7 @@ func addReboot(w *world, j *model.Job) {
 	}
 	j.Batch.Size = pick(w, 1, 2)
 	j.StopAfter.Machines = pick(w, 1, 2)
-	if w.hasSince(fsm.CodeRules8, "rollouts on some machines", 30) {
+	if w.has("rollouts on some machines", 30) {
 		j.NumberOfTargets = pick(w, 1, 2)
 		j.CatchUp = 0
 	}
@@ -30,9 +30,9 @@ func addReboot(w *world, j *model.Job) {
 func (w *world) advanceReboot(t model.Target) {
 	awaitsReboot := t.Reboot.Step == model.StepReboot && t.Reboot.State == model.Waiting
 	switch {
-	case awaitsReboot && w.hasSince(fsm.CodeRules8, "interrupted commands", 40) && w.chance(50):
+	case awaitsReboot && w.has("interrupted commands", 40) && w.chance(50):
 		w.interruptCommand(t)
-	case t.Reboot.Step >= model.StepBoot && w.hasSince(fsm.CodeRules8, "late maintenance", 40) && w.chance(50):
+	case t.Reboot.Step >= model.StepBoot && w.has("late maintenance", 40) && w.chance(50):
 		w.stopRollout(t.Ref.Run)
 		w.requestStep(t)
 	case w.chance(8):
