@@ -206,7 +206,7 @@ type ResumeResponse struct {
 	Spec *CommandSpec `cbor:"6,keyasint,omitempty"`
 	// Kill reports that the wrapper must stop the command.
 	Kill bool `cbor:"7,keyasint,omitempty"`
-	// Machine is the name of the grant holder's machine. Older leaders leave it empty.
+	// Machine is the name of the grant holder's machine.
 	Machine string `cbor:"8,keyasint,omitempty"`
 }
 
